@@ -11,7 +11,7 @@ use cresset_alerts::AlertService;
 use cresset_analysis::AnalysisGateway;
 use cresset_analysis::exploited::ExploitedGateway;
 use cresset_attachments::AttachmentRoutes;
-use cresset_constituents::ConstituentsGateway;
+use cresset_constituents::ConcernService;
 use cresset_control::status::conditions::HubConditions;
 use cresset_csaf::CsafGateway;
 use cresset_feeds::{BlockLists, FeedsGateway};
@@ -118,7 +118,7 @@ impl Features {
             Arc::new(ExploitedGateway::new(&context, &config.exploited)),
             reports.clone(),
             feeds,
-            Arc::new(ConstituentsGateway::new(&context)),
+            Arc::new(ConcernService::new(&context)),
             Arc::new(AnalysisGateway::new(&context)),
             Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),
             notifier,
@@ -143,7 +143,7 @@ impl Features {
             ExploitedGateway::describe(),
             ReportService::describe(),
             FeedsGateway::describe(),
-            ConstituentsGateway::describe(),
+            ConcernService::describe(),
             AnalysisGateway::describe(),
             AttachmentRoutes::describe(),
         ])

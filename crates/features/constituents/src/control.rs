@@ -70,9 +70,8 @@ pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
 async fn of_object(
     State(concerns): State<Arc<ConcernService>>,
     Path(uuid): Path<String>,
-    Params(query): Params<ConcernedAccountsQuery>,
+    Params(ConcernedAccountsQuery { offset, limit }): Params<ConcernedAccountsQuery>,
 ) -> ApiResult<ConcernedAccountsResponse> {
-    let ConcernedAccountsQuery { offset, limit } = query;
     let uuid = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| {
         ServiceError::usage("invalid object id: expected a UUID")
             .hint("`cresset list` and `cresset search` show the UUIDs")
@@ -92,9 +91,8 @@ async fn of_object(
 
 async fn of_account(
     State(concerns): State<Arc<ConcernService>>,
-    Params(query): Params<ConcernsQuery>,
+    Params(ConcernsQuery { account, since, cursor, limit }): Params<ConcernsQuery>,
 ) -> ApiResult<ConcernsResponse> {
-    let ConcernsQuery { account, since, cursor, limit } = query;
     let selection = ConcernSelection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
     let answer = blocking(move || {
         let account = AccountPin::default().resolve(&concerns.accounts(), &account);

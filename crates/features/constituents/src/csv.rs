@@ -42,22 +42,13 @@ fn add_rows(text: &mut String, first: &[&str], reasons: &[AssetMatchReason]) {
             let selected = reason.vulnerabilities.iter().filter(|one| one.is_exploited() || !only_exploited);
             selected.map(|one| one.id.as_str()).collect::<Vec<_>>().join("; ")
         };
+        let AssetMatchReason { status, value, asset, detail, .. } = reason;
         let all = ids(false);
         let exploited = ids(true);
         let fixes = reason.fixes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
         let time = reason.time.as_deref().unwrap_or_default();
         let exercise = if reason.exercise { "yes" } else { "no" };
-        let own = [
-            reason.status.name(),
-            &reason.value,
-            &reason.asset,
-            &reason.detail,
-            time,
-            &all,
-            &exploited,
-            &fixes,
-            exercise,
-        ];
+        let own: [&str; 9] = [status.name(), value, asset, detail, time, &all, &exploited, &fixes, exercise];
         text.push_str(&first.iter().copied().chain(own).map(quote).collect::<Vec<_>>().join(","));
         text.push_str("\r\n");
     }

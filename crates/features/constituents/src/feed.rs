@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::advisory::TokenisedProductName;
+use crate::advisory::ProductName;
 use crate::item::ConcernItem;
 use crate::service::ConcernService;
 
@@ -175,22 +175,14 @@ fn candidates(reader: &Reader<'_>, account: &Account, since: u64, until: u64) ->
         }
     }
     let hosts: Vec<SearchTerm> = hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))).collect();
-    let words: Vec<SearchTerm> = assets
-        .products()
-        .filter_map(|it| Phrase::of(TokenisedProductName::of(&it).key()?))
-        .map(SearchTerm::Words)
-        .collect();
-    let query = |format: Option<&str>, terms| Query {
-        format: format.map(str::to_owned),
-        stored: since..=until,
-        terms,
-        ..Query::default()
-    };
+    let words = assets.products().filter_map(|it| Phrase::of(ProductName::of(&it).key()?));
+    let words: Vec<SearchTerm> = words.map(SearchTerm::Words).collect();
+    let query = |format, terms| Query { format, stored: since..=until, terms, ..Query::default() };
     let queries = [
         (!hosts.is_empty()).then(|| query(None, vec![hosts])),
-        (!words.is_empty()).then(|| query(Some(CSAF_MEDIA_TYPE), vec![words])),
-        // The index does not have the autonomous systems of IntelMQ's events.
-        has_system.then(|| query(Some(INTELMQ_MEDIA_TYPE), Vec::new())),
+        (!words.is_empty()).then(|| query(Some(CSAF_MEDIA_TYPE.to_owned()), vec![words])),
+        // AS numbers in IntelMQ events are not indexed, so every batch is a candidate for an account that registered an AS.
+        has_system.then(|| query(Some(INTELMQ_MEDIA_TYPE.to_owned()), Vec::new())),
     ];
     let handles = queries.iter().flatten().flat_map(|query| reader.scan(query));
     handles.map(|handle| handle.map(|handle| ((handle.stored.0, handle.object.uuid), handle))).collect()

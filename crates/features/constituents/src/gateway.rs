@@ -12,7 +12,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::{Json, Router};
 use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::pad_search;
-use cresset_gateway::{Caller, ErrorFormat, GatewayContext, HttpError, HubFeature, read_as};
+use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as};
 use cresset_hub::access::Reader;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
@@ -35,12 +35,6 @@ const PAGE_ITEMS: usize = 20;
 const PAGE_REASONS: usize = 200;
 const PAGE_POLICY: &str =
     "default-src 'none'; style-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
-
-/// The routes at and below `/feeds/mine`.
-pub struct ConstituentsGateway {
-    /// The service, for operators.
-    pub concerns: Arc<ConcernService>,
-}
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -83,12 +77,7 @@ struct ConstituentFeedPage {
     reasons_max: usize,
 }
 
-impl ConstituentsGateway {
-    /// Creates the feature for a running hub.
-    pub fn new(context: &GatewayContext) -> Self {
-        Self { concerns: Arc::new(ConcernService::new(context)) }
-    }
-
+impl ConcernService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         routes().into_openapi()
@@ -99,26 +88,25 @@ fn routes() -> OpenApiRouter<Arc<ConcernService>> {
     OpenApiRouter::new().routes(routes!(feed)).routes(routes!(page)).routes(routes!(style))
 }
 
-impl HubFeature for ConstituentsGateway {
+impl HubFeature for ConcernService {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        routes().with_state(self.concerns.clone())
+        routes().with_state(self)
     }
 
     /// Sends a 401 challenge to unauthenticated requests, so that a browser prompts for the API key.
     fn error_format(&self) -> Option<ErrorFormat> {
-        let render: fn(&HttpError) -> Response = |error| match error.is_unauthenticated() {
-            true => {
-                let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"Cresset\"")];
-                let text = "Sign in with any user name, and your API key as the password.";
-                (StatusCode::UNAUTHORIZED, challenge, text).into_response()
+        let render: fn(&HttpError) -> Response = |error| {
+            if !error.is_unauthenticated() {
+                return (error.status(), error.message().to_owned()).into_response();
             }
-            false => (error.status(), error.message().to_owned()).into_response(),
+            let text = "Sign in with any user name, and your API key as the password.";
+            (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, "Basic realm=\"Cresset\"")], text).into_response()
         };
         Some(ErrorFormat { prefix: "/feeds/mine/", render })
     }
 
     fn pages(self: Arc<Self>) -> Router {
-        pages::routes(self.concerns.clone())
+        pages::routes(self)
     }
 
     fn styles(&self) -> &'static str {
@@ -126,7 +114,7 @@ impl HubFeature for ConstituentsGateway {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self.concerns.clone())
+        control::routes(self)
     }
 }
 

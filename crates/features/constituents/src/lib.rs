@@ -29,7 +29,6 @@ mod views;
 pub use audience::{ConcernedAccount, ConcernedAccounts};
 pub use csv::{audience_csv, items_csv};
 pub use feed::{ConcernList, ConcernSelection, ITEMS_MAX};
-pub use gateway::ConstituentsGateway;
 pub use item::{ConcernItem, ObjectHead, ReasonVisibility};
 pub use reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 pub use service::ConcernService;

@@ -6,7 +6,7 @@ use cresset_gateway::accounts::AccountIndex;
 use cresset_hub::access::AccountId;
 use cresset_interop::assets::{AddressRange, Asset, Product};
 
-use crate::advisory::TokenisedProductName;
+use crate::advisory::ProductName;
 use crate::subjects::{HostSortKey, ObjectAssetIndex};
 
 /// The assets of all enabled accounts.
@@ -78,8 +78,8 @@ fn entries(asset: &Asset) -> Vec<AssetIndexKey> {
         Asset::AutonomousSystem(number) => vec![AssetIndexKey::System(*number)],
         Asset::Domain(name) => vec![AssetIndexKey::Domain(HostSortKey::labels(name))],
         Asset::Product(text) => {
-            let name = Product::read(text).map(|product| TokenisedProductName::of(&product));
-            name.iter().filter_map(TokenisedProductName::key).map(|word| AssetIndexKey::Word(word.to_owned())).collect()
+            let name = Product::read(text).map(|product| ProductName::of(&product));
+            name.iter().filter_map(ProductName::key).map(|word| AssetIndexKey::Word(word.to_owned())).collect()
         }
     }
 }

@@ -10,8 +10,8 @@ use crate::service::ConcernService;
 use crate::views::ObjectViewCache;
 
 impl ConcernService {
-    /// Returns the enabled accounts that can read a reason in this version that the previous version lacked. If `only` is set, only
-    /// that account is considered.
+    /// Returns the enabled accounts for which this version has news: a match with their assets that they may read, and that the
+    /// previous version lacked. If `only` is set, only that account is considered.
     pub fn accounts_to_notify(
         &self,
         handle: &ObjectHandle,

@@ -23,7 +23,7 @@ use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
 /// The formats that are matched. Sightings and benign lists also mention assets, but should not cause notifications.
 pub(crate) const FORMATS: [&str; 4] = [INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE, CSAF_MEDIA_TYPE];
-/// The fields that classify an IntelMQ event. Free text is excluded, because asset filtering may hide it in a visible unit.
+/// The IntelMQ fields that describe a match. Free text is left out: it may be hidden from a constituent that sees the event.
 const EVENT_KINDS: [&str; 3] = ["classification.type", "classification.identifier", "malware.name"];
 /// The MISP attribute type for links to reports, which are not indicators.
 const REFERENCE: &str = "link";
@@ -181,7 +181,7 @@ impl ObjectAssetIndex {
             }
             let mut report = HostReport::of(schema, &unit, identifiers.is_some());
             if let Some(event) = unit.attributes.first().and_then(|field| field.path.get(1)).filter(|_| is_batch) {
-                // Units for an attack's target and other names follow the attack's own unit, and inherit its kind and time.
+                // One IntelMQ event is stored as several units, the attack first. Later ones inherit its kind and time.
                 match &attack {
                     Some((same, own)) if same == event => {
                         (report.kind, report.time) = (own.kind.clone(), own.time.clone())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{
-    AccessService, AuthorisedView, CarriedMarkings, ObjectHandle, OutputTarget, Principal, Reader,
+    AccessService, AuthorisedView, CarriedMarkings, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
 };
 use cresset_interop::assets::{Asset, Assets};
 use cresset_policy::{Client, ExportSurface};
@@ -21,7 +21,7 @@ pub(crate) const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Fee
 /// Reasons are shared between accounts that registered the same product.
 pub(crate) type Reasons = Vec<Arc<AssetMatchReason>>;
 
-/// Evaluates policy once per kind of client, and opens the version once per distinct grant.
+/// Shares work between accounts: policy runs once per kind of client, and accounts that see the same parts share one decryption.
 pub(crate) struct ObjectViewCache<'a> {
     access: &'a AccessService,
     handle: &'a ObjectHandle,
@@ -72,20 +72,20 @@ impl<'a> ObjectViewCache<'a> {
         Ok(reasons)
     }
 
-    /// Returns the reasons that the account may read itself. Its `Reader` shows every unit with a host inside its assets, but may
-    /// hide an entire object that is telemetry or victim data, so only those need a further check.
+    /// Returns the matches that the account may read itself. Filtering by assets never hides a unit about the account's own hosts,
+    /// but can hide a whole object of telemetry or victim data. Only such objects are checked again with the account's `Reader`.
     pub(crate) fn own_reasons(&mut self, account: &Account) -> Result<Reasons, StoreError> {
         let (Some(assets), principal) = (account.assets.as_deref(), account.principal()) else { return Ok(Vec::new()) };
         let mut reasons = self.reasons(&principal, OUTPUT, assets)?;
         if !reasons.is_empty() && self.subjects(&principal, OUTPUT)?.is_some_and(|subjects| subjects.is_personal) {
-            let reader = self.reader(principal, OUTPUT);
-            let grant = match self.is_current {
-                true => reader.visibility(self.handle)?.grant(),
-                false => reader.superseded_grant(self.handle)?,
-            };
+            let grant = self.grant(&self.reader(principal, OUTPUT))?;
             reasons.retain(|_| grant.is_some());
         }
         Ok(reasons)
+    }
+
+    fn grant(&self, reader: &Reader<'_>) -> Result<Option<ReadGrant>, StoreError> {
+        if self.is_current { Ok(reader.visibility(self.handle)?.grant()) } else { reader.superseded_grant(self.handle) }
     }
 
     fn reader(&self, principal: Principal, output: OutputTarget) -> Reader<'a> {
@@ -100,11 +100,8 @@ impl<'a> ObjectViewCache<'a> {
         }
         let reader = self.reader(who.clone(), output).ignoring_assets();
         let handle = self.handle;
-        let grant = match self.is_current {
-            _ if !handle.media_type().is_some_and(|format| FORMATS.contains(&format)) => None,
-            true => reader.visibility(handle)?.grant(),
-            false => reader.superseded_grant(handle)?,
-        };
+        let is_matched = handle.media_type().is_some_and(|format| FORMATS.contains(&format));
+        let grant = if is_matched { self.grant(&reader)? } else { None };
         let digest = grant.map(|grant| grant.digest());
         if let Some(digest) = digest.filter(|digest| !self.subjects.contains_key(digest)) {
             let read = |shown: AuthorisedView| {

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use cresset_interop::assets::Product;
 use serde_json::Value;
 
+pub(crate) use self::name::ProductName;
 use self::name::ProductNameMatch;
-pub(crate) use self::name::TokenisedProductName;
 use self::tree::{AdvisoryProductTree, ComponentRelation, ListedProduct, list, text};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 
 /// The status that an advisory gives a product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StatedProductStatus {
+enum ProductStatus {
     Affected,
     FirstAffected,
     LastAffected,
@@ -29,15 +29,15 @@ enum StatedProductStatus {
     Nothing,
 }
 
-const STATUSES: [(&str, StatedProductStatus); 8] = [
-    ("known_affected", StatedProductStatus::Affected),
-    ("first_affected", StatedProductStatus::FirstAffected),
-    ("last_affected", StatedProductStatus::LastAffected),
-    ("under_investigation", StatedProductStatus::UnderInvestigation),
-    ("known_not_affected", StatedProductStatus::NotAffected),
-    ("fixed", StatedProductStatus::Fixed),
-    ("first_fixed", StatedProductStatus::Fixed),
-    ("unknown", StatedProductStatus::Nothing),
+const STATUSES: [(&str, ProductStatus); 8] = [
+    ("known_affected", ProductStatus::Affected),
+    ("first_affected", ProductStatus::FirstAffected),
+    ("last_affected", ProductStatus::LastAffected),
+    ("under_investigation", ProductStatus::UnderInvestigation),
+    ("known_not_affected", ProductStatus::NotAffected),
+    ("fixed", ProductStatus::Fixed),
+    ("first_fixed", ProductStatus::Fixed),
+    ("unknown", ProductStatus::Nothing),
 ];
 
 /// Why a match is uncertain, in order of significance.
@@ -65,7 +65,7 @@ pub(crate) struct Advisory {
 /// One vulnerability. Products are positions in the tree's entries.
 struct AdvisoryVulnerability {
     id: Option<String>,
-    statuses: Vec<(usize, StatedProductStatus)>,
+    statuses: Vec<(usize, ProductStatus)>,
     remediations: Vec<Remediation>,
 }
 
@@ -122,30 +122,27 @@ impl Advisory {
             }
             let own_id = list(stated, "ids").find_map(|id| text(id, "text"));
             let id = text(stated, "cve").or(own_id).or(text(stated, "title")).map(str::to_owned);
-            AdvisoryVulnerability {
-                id,
-                statuses,
-                remediations: list(stated, "remediations").map(remediation).collect(),
-            }
+            let remediations = list(stated, "remediations").map(remediation).collect();
+            AdvisoryVulnerability { id, statuses, remediations }
         };
         let mut findings: Vec<AdvisoryVulnerability> = list(document, "vulnerabilities").map(finding).collect();
         // An informational advisory has no statuses, so it applies to every product that it lists.
         if findings.iter().all(|finding| finding.statuses.is_empty()) {
-            let statuses = (0..tree.entries.len()).map(|at| (at, StatedProductStatus::Nothing)).collect();
+            let statuses = (0..tree.entries.len()).map(|at| (at, ProductStatus::Nothing)).collect();
             findings = vec![AdvisoryVulnerability { id: None, statuses, remediations: Vec::new() }];
         }
         Self { tree, groups, findings, is_exercise }
     }
 
-    /// The words of its products' names: see [`TokenisedProductName::key`].
+    /// Returns all words in the advisory's product names. Candidate accounts are found by comparing them with [`ProductName::key`].
     pub(crate) fn words(&self) -> HashSet<&str> {
-        self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(TokenisedProductName::words).collect()
+        self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(ProductName::words).collect()
     }
 
     /// Returns one reason per status of the registered product `asset`. The `exploited` flags are filled in later.
     pub(crate) fn reasons(&self, asset: &str) -> Vec<AssetMatchReason> {
         let Some(product) = Product::read(asset) else { return Vec::new() };
-        let name = TokenisedProductName::of(&product);
+        let name = ProductName::of(&product);
         let mut compared: Vec<_> =
             self.tree.listed.iter().map(|listed| compare(&name, product.version.as_deref(), listed)).collect();
         // Keep only the best name matches: if a name matches exactly, longer names refer to other products.
@@ -190,15 +187,15 @@ impl Advisory {
         }
         let own = || hits.iter().filter(|(_, _, place, _)| *place == ComponentRelation::Itself);
         let is_cleared = own().any(|(_, stated, _, it)| {
-            let is_safe = matches!(stated, StatedProductStatus::NotAffected | StatedProductStatus::Fixed);
+            let is_safe = matches!(stated, ProductStatus::NotAffected | ProductStatus::Fixed);
             is_safe && has_version && it.fit == ProductNameMatch::Whole && it.is_inside == Some(true)
         });
-        let lists_affected = own()
-            .any(|(_, stated, ..)| matches!(stated, StatedProductStatus::Affected | StatedProductStatus::LastAffected));
+        let lists_affected =
+            own().any(|(_, stated, ..)| matches!(stated, ProductStatus::Affected | ProductStatus::LastAffected));
         let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
         for (at, stated, place, comparison) in &hits {
             let is_superfluous =
-                *stated == StatedProductStatus::Fixed && *place == ComponentRelation::Itself && lists_affected;
+                *stated == ProductStatus::Fixed && *place == ComponentRelation::Itself && lists_affected;
             let verdict = verdict(*stated, *place, *comparison).filter(|_| !is_superfluous);
             if let Some(verdict) = verdict.filter(|(_, doubt)| doubt.is_none() || !is_cleared) {
                 verdicts.entry(verdict).or_default().insert(*at);
@@ -215,9 +212,9 @@ impl Advisory {
 }
 
 /// Compares a registered product with a listed one. Without a version, the registered product matches all versions.
-fn compare(name: &TokenisedProductName, version: Option<&str>, listed: &ListedProduct) -> Option<ProductComparison> {
-    // Packages of different ecosystems share names.
-    let by_package = name.is_package() && listed.names.iter().any(TokenisedProductName::is_package);
+fn compare(name: &ProductName, version: Option<&str>, listed: &ListedProduct) -> Option<ProductComparison> {
+    // If both sides have a package URL, compare only those: an npm and a PyPI package of the same name are different products.
+    let by_package = name.is_package() && listed.names.iter().any(ProductName::is_package);
     let fit = listed.names.iter().filter(|it| it.is_package() || !by_package).filter_map(|it| name.fit(it)).max()?;
     Some(ProductComparison {
         fit,
@@ -227,31 +224,31 @@ fn compare(name: &TokenisedProductName, version: Option<&str>, listed: &ListedPr
 }
 
 fn verdict(
-    stated: StatedProductStatus,
+    stated: ProductStatus,
     place: ComponentRelation,
     ProductComparison { fit, is_inside, is_older }: ProductComparison,
 ) -> Option<ProductVerdict> {
     let is_itself = place == ComponentRelation::Itself;
     let uncertain = |doubt| Some((AssetMatchStatus::Uncertain, Some(doubt)));
     match (stated, is_inside) {
-        (StatedProductStatus::NotAffected, _) => None,
+        (ProductStatus::NotAffected, _) => None,
         // Red Hat and others list only the fixed versions.
-        (StatedProductStatus::Fixed, _) if is_itself && is_older == Some(false) => None,
-        (StatedProductStatus::Fixed, _) if is_itself => uncertain(MatchUncertainty::Update),
-        (StatedProductStatus::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => {
+        (ProductStatus::Fixed, _) if is_itself && is_older == Some(false) => None,
+        (ProductStatus::Fixed, _) if is_itself => uncertain(MatchUncertainty::Update),
+        (ProductStatus::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => {
             uncertain(MatchUncertainty::Bound)
         }
-        (StatedProductStatus::LastAffected, Some(false)) if is_itself && is_older != Some(false) => {
+        (ProductStatus::LastAffected, Some(false)) if is_itself && is_older != Some(false) => {
             uncertain(MatchUncertainty::Bound)
         }
         (_, Some(false)) => None,
         _ if place == ComponentRelation::Platform => uncertain(MatchUncertainty::Platform),
-        (StatedProductStatus::Fixed, _) => uncertain(MatchUncertainty::Update),
-        (StatedProductStatus::Nothing, _) => uncertain(MatchUncertainty::NoStatus),
+        (ProductStatus::Fixed, _) => uncertain(MatchUncertainty::Update),
+        (ProductStatus::Nothing, _) => uncertain(MatchUncertainty::NoStatus),
         (_, None) => uncertain(MatchUncertainty::Version),
         _ if fit == ProductNameMatch::Beginning => uncertain(MatchUncertainty::Name),
-        (StatedProductStatus::UnderInvestigation, _) => Some((AssetMatchStatus::UnderInvestigation, None)),
-        (StatedProductStatus::Affected | StatedProductStatus::FirstAffected | StatedProductStatus::LastAffected, _) => {
+        (ProductStatus::UnderInvestigation, _) => Some((AssetMatchStatus::UnderInvestigation, None)),
+        (ProductStatus::Affected | ProductStatus::FirstAffected | ProductStatus::LastAffected, _) => {
             Some((AssetMatchStatus::Affected, None))
         }
     }

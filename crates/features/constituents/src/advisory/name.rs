@@ -19,14 +19,14 @@ pub(super) enum ProductNameMatch {
 
 /// A product name, split into words.
 #[derive(Clone, Debug)]
-pub(crate) struct TokenisedProductName {
+pub(crate) struct ProductName {
     notation: ProductNotation,
     package_type: Option<String>,
     vendor: Vec<String>,
     product: Vec<String>,
 }
 
-impl TokenisedProductName {
+impl ProductName {
     pub(super) fn new(vendor: &str, product: &str) -> Self {
         let mut product = words(product);
         product.truncate(WORDS_MAX);

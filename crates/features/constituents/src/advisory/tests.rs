@@ -4,7 +4,7 @@ use super::*;
 
 fn statuses(advisory: &Advisory, asset: &str) -> String {
     let reasons = advisory.reasons(asset);
-    let key = TokenisedProductName::of(&Product::read(asset).unwrap());
+    let key = ProductName::of(&Product::read(asset).unwrap());
     assert!(reasons.is_empty() || advisory.words().contains(key.key().unwrap()), "the matcher misses {asset}");
     reasons.iter().map(|reason| reason.status.name()).collect::<Vec<_>>().join(", ")
 }

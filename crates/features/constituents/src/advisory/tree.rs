@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use cresset_interop::assets::Product;
 use serde_json::Value;
 
-use super::name::TokenisedProductName;
+use super::name::ProductName;
 use super::version::{ProductVersionSet, is_version};
 
 /// Maximum depth to which product relationships are resolved, since they may be cyclic.
@@ -15,7 +15,7 @@ const ARCHITECTURES: [&str; 9] = ["src", "noarch", "x86_64", "i686", "aarch64", 
 
 /// A product and version range listed in the advisory.
 pub(super) struct ListedProduct {
-    pub(super) names: Vec<TokenisedProductName>,
+    pub(super) names: Vec<ProductName>,
     pub(super) versions: ProductVersionSet,
 }
 
@@ -82,7 +82,7 @@ impl AdvisoryProductTree {
                 "product_family" => here.family = name,
                 "product_name" => here.product = name,
                 "product_version" | "product_version_range" => here.version = name,
-                // Cisco has the release train as the version, and the release below it.
+                // Cisco gives only the series, such as 15.2, as the version. The exact release is in this child branch.
                 "service_pack" | "patch_level" if name.is_some_and(|name| is_version(name) && name.contains('.')) => {
                     here.version = name;
                 }
@@ -101,14 +101,13 @@ impl AdvisoryProductTree {
         // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
         let in_full = branch.product.is_none().then(|| split_version(text(product, "name").unwrap_or_default()));
         for (name, own) in branch.product.map(split_version).into_iter().chain(in_full) {
-            names.push(TokenisedProductName::new(branch.vendor, name));
+            names.push(ProductName::new(branch.vendor, name));
             version = own;
         }
-        // A product's name can end in something like a version, and some vendors repeat it in the version.
-        names.extend(
-            branch.product.filter(|_| version.is_some()).map(|name| TokenisedProductName::new(branch.vendor, name)),
-        );
-        names.extend(branch.family.map(|family| TokenisedProductName::new(branch.vendor, family)));
+        // Also keep the unsplit name, because what looks like a version may belong to it, as in `Windows 8.1`. Some vendors repeat
+        // the name in the version, where it is stripped below.
+        names.extend(branch.product.filter(|_| version.is_some()).map(|name| ProductName::new(branch.vendor, name)));
+        names.extend(branch.family.map(|family| ProductName::new(branch.vendor, family)));
         let stated = branch.version.map(|stated| match stated.strip_prefix(branch.product.unwrap_or_default()) {
             Some(rest) if branch.product.is_some() && rest.starts_with([' ', '/']) => {
                 rest.trim_start_matches([' ', '/'])
@@ -124,14 +123,14 @@ impl AdvisoryProductTree {
     fn list(
         &mut self,
         product: &Value,
-        mut names: Vec<TokenisedProductName>,
+        mut names: Vec<ProductName>,
         stated: Option<&str>,
         guessed: Option<&str>,
     ) -> Vec<(usize, ComponentRelation)> {
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
         let written = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(list(helper, "purls"));
         let identifiers: Vec<Product> = written.filter_map(|text| Product::read(text.as_str()?)).collect();
-        names.extend(identifiers.iter().map(TokenisedProductName::of));
+        names.extend(identifiers.iter().map(ProductName::of));
         if names.is_empty() {
             return Vec::new();
         }

@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use self::VersionOperator::{Above, AtLeast, Below, Is, IsNot, UpTo};
+
 /// Pre-release markers, in ascending order.
 const PRE_RELEASES: [&str; 5] = ["dev", "alpha", "beta", "pre", "rc"];
 /// Phrases and their operators. A phrase must be listed before any of its prefixes.
@@ -35,26 +37,19 @@ enum VersionOperator {
     UpTo,
     Is,
     IsNot,
-    From,
+    AtLeast,
     Above,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ProductVersionSet {
-    /// In the order of the text, and empty for all versions. `None` if the text is not understood.
+    /// Bounds such as `>=1.0` and `<2.0`, in the order written. Empty means all versions, and `None` an unparsable range.
     constraints: Option<Vec<(VersionOperator, String)>>,
 }
 
 impl VersionOperator {
     fn split(word: &str) -> (Option<Self>, &str) {
-        let signs = [
-            ("<=", Self::UpTo),
-            (">=", Self::From),
-            ("!=", Self::IsNot),
-            ("<", Self::Below),
-            (">", Self::Above),
-            ("=", Self::Is),
-        ];
+        let signs = [("<=", UpTo), (">=", AtLeast), ("!=", IsNot), ("<", Below), (">", Above), ("=", Is)];
         let found = signs.into_iter().find_map(|(sign, operator)| Some((Some(operator), word.strip_prefix(sign)?)));
         found.unwrap_or((None, word))
     }
@@ -69,7 +64,7 @@ impl VersionOperator {
             Self::UpTo => Some(order.is_le()),
             Self::Is => Some(order.is_eq()),
             Self::IsNot => Some(order.is_ne()),
-            Self::From => Some(order.is_ge()),
+            Self::AtLeast => Some(order.is_ge()),
             Self::Above => Some(order.is_gt()),
         }
     }
@@ -92,12 +87,10 @@ impl ProductVersionSet {
         for (operator, bound) in constraints {
             let admits = operator.admits(version, bound);
             match operator {
-                VersionOperator::IsNot => is_allowed = both(is_allowed, admits),
-                VersionOperator::Is => alternatives.push(admits),
-                VersionOperator::From | VersionOperator::Above => alternatives.extend(lower.replace(admits)),
-                VersionOperator::Below | VersionOperator::UpTo => {
-                    alternatives.push(both(lower.take().unwrap_or(Some(true)), admits))
-                }
+                IsNot => is_allowed = both(is_allowed, admits),
+                Is => alternatives.push(admits),
+                AtLeast | Above => alternatives.extend(lower.replace(admits)),
+                Below | UpTo => alternatives.push(both(lower.take().unwrap_or(Some(true)), admits)),
             }
         }
         alternatives.extend(lower);
@@ -111,8 +104,8 @@ impl ProductVersionSet {
     /// Whether `version` is older than every version in the set.
     pub(super) fn follow(&self, version: &str) -> Option<bool> {
         match self.constraints.as_ref()?.first()? {
-            (VersionOperator::Is | VersionOperator::From, first) => compare(version, first).map(Ordering::is_lt),
-            (VersionOperator::Above, last) => compare(version, last).map(Ordering::is_le),
+            (Is | AtLeast, first) => compare(version, first).map(Ordering::is_lt),
+            (Above, last) => compare(version, last).map(Ordering::is_le),
             _ => Some(false),
         }
     }
@@ -136,14 +129,14 @@ fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
     for word in spaced.split_whitespace().filter(|word| !FILLERS.contains(word)) {
         let (operator, version) = VersionOperator::split(word);
         pending = operator.or(pending);
-        let last = found.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == VersionOperator::Is);
+        let last = found.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
         match (version, last) {
             ("", _) | ("~", None) => {}
-            ("~", Some(last)) => *last = VersionOperator::From,
-            (word, Some(last)) if DOWNWARDS.contains(&word) => *last = VersionOperator::UpTo,
-            (word, Some(last)) if UPWARDS.contains(&word) => *last = VersionOperator::From,
+            ("~", Some(last)) => *last = AtLeast,
+            (word, Some(last)) if DOWNWARDS.contains(&word) => *last = UpTo,
+            (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
             (version, _) if is_version(version) && !is_span(version) => {
-                found.push((pending.take().unwrap_or(VersionOperator::Is), version.to_owned()));
+                found.push((pending.take().unwrap_or(Is), version.to_owned()));
             }
             // `2.1 SP3` is one version.
             (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
@@ -153,10 +146,7 @@ fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
         }
     }
     // `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
-    if let [
-        (VersionOperator::Below | VersionOperator::UpTo, upper),
-        (VersionOperator::From | VersionOperator::Above, lower),
-    ] = found.as_slice()
+    if let [(Below | UpTo, upper), (AtLeast | Above, lower)] = found.as_slice()
         && compare(lower, upper) == Some(Ordering::Less)
     {
         found.reverse();
@@ -193,10 +183,8 @@ fn parts(version: &str) -> Option<Vec<VersionPart<'_>>> {
 
 /// Whether `other` is a purely numeric prefix of `version`.
 fn continues(version: &str, other: &str) -> bool {
-    let is_number = |part: &VersionPart<'_>| matches!(part, VersionPart::Number(_));
-    parts(version)
-        .zip(parts(other))
-        .is_some_and(|(long, short)| long.starts_with(&short) && short.iter().all(is_number))
+    let is_numeric = |parts: &[VersionPart<'_>]| parts.iter().all(|part| matches!(part, VersionPart::Number(_)));
+    parts(version).zip(parts(other)).is_some_and(|(long, short)| long.starts_with(&short) && is_numeric(&short))
 }
 
 fn compare(version: &str, other: &str) -> Option<Ordering> {
@@ -212,7 +200,7 @@ fn compare(version: &str, other: &str) -> Option<Ordering> {
             (one, other) if one == other => Ordering::Equal,
             (Some(VersionPart::Number(one)), Some(VersionPart::Number(other))) => one.cmp(&other),
             (Some(VersionPart::Number(one)), None) => one.cmp(&0),
-            // `7.2` was registered, and may stand for 7.2.4.
+            // A constituent that registered `7.2` may run any 7.2.x, so the order against `7.2.4` is unknown.
             (None, Some(VersionPart::Number(1..))) if continues(other, version) => return None,
             (None, Some(VersionPart::Number(other))) => 0.cmp(&other),
             (Some(VersionPart::Word(one)), Some(VersionPart::Word(other))) => rank(one)?.cmp(&rank(other)?),

@@ -25,6 +25,9 @@ const OBJECTS_PER_PAGE: usize = 20;
 /// Maximum number of reasons per row, and of fixes per reason. The CSV export has all of them.
 const REASONS_SHOWN: usize = 5;
 const FIXES_SHOWN: usize = 3;
+const CSV_EXPORT: OutputTarget = OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise);
+
+type Service = State<Arc<ConcernService>>;
 
 #[derive(Template)]
 #[template(path = "object.html")]
@@ -71,12 +74,7 @@ pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
         .with_state(concerns)
 }
 
-async fn of_object(
-    State(concerns): State<Arc<ConcernService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    query: FormFields,
-) -> PageResult {
+async fn of_object(State(concerns): Service, viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
     let audience = audience(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
     let total = audience.count();
     let excluded = audience.excluded();
@@ -90,51 +88,30 @@ async fn of_object(
     render(&AudiencePage { page, object: audience.object, total, excluded, pager, rows })
 }
 
-async fn of_object_as_csv(
-    State(concerns): State<Arc<ConcernService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-) -> PageResult {
-    let audience =
-        audience(concerns, &viewer, &id, OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise)).await?;
+async fn of_object_as_csv(State(concerns): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let audience = audience(concerns, &viewer, &id, CSV_EXPORT).await?;
     viewer.blocking(move || Ok(download("constituents", &audience.object.uuid, audience_csv(&audience)))).await
 }
 
-async fn of_account(
-    State(concerns): State<Arc<ConcernService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    query: FormFields,
-) -> PageResult {
+async fn of_account(State(concerns): Service, viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
     let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, OutputTarget::INTERACTIVE).await?;
-    let rows = found
-        .items
-        .into_iter()
-        .map(|it| (it.object, ReasonsCell::new(it.reasons, it.readable.unwrap_or(ReasonVisibility::All))));
+    let cell = |reasons, readable: Option<_>| ReasonsCell::new(reasons, readable.unwrap_or(ReasonVisibility::All));
     render(&AccountPage {
         page: viewer.page(SEARCH, format!("What concerns {}", account.organisation.name)),
         id: account.id.to_string(),
         assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
-        rows: rows.collect(),
+        rows: found.items.into_iter().map(|it| (it.object, cell(it.reasons, it.readable))).collect(),
         older: found.more.then_some(found.cursor),
     })
 }
 
 async fn of_account_as_csv(
-    State(concerns): State<Arc<ConcernService>>,
+    State(concerns): Service,
     viewer: Viewer,
     Path(id): Path<String>,
     query: FormFields,
 ) -> PageResult {
-    let (account, found) = newest(
-        concerns,
-        &viewer,
-        &id,
-        &query,
-        ITEMS_MAX,
-        OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise),
-    )
-    .await?;
+    let (account, found) = newest(concerns, &viewer, &id, &query, ITEMS_MAX, CSV_EXPORT).await?;
     // The file name signals that older objects were omitted.
     let name = if found.more { "newest-concerns" } else { "concerns" };
     Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found.items, true))))
@@ -148,11 +125,8 @@ async fn audience(
 ) -> Result<ConcernedAccounts, PageError> {
     let id = object_id(id)?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
-    viewer
-        .read_for(output, move |reader| {
-            concerns.audience(reader, &id)?.ok_or_else(|| PageError::not_found().hint(hint))
-        })
-        .await
+    let found = viewer.read_for(output, move |reader| Ok(concerns.audience(reader, &id)?)).await?;
+    found.ok_or_else(|| PageError::not_found().hint(hint))
 }
 
 async fn newest(
@@ -165,11 +139,7 @@ async fn newest(
 ) -> Result<(Arc<Account>, ConcernList), PageError> {
     let account = concerns.account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
     let selection = ConcernSelection { since: 0, cursor: query.optional("before"), limit };
-    let read = viewer.read_for(output, move |reader| {
-        let found = concerns.newest(reader, &account, &selection)?;
-        Ok((account, found))
-    });
-    read.await
+    viewer.read_for(output, move |reader| Ok((account.clone(), concerns.newest(reader, &account, &selection)?))).await
 }
 
 fn download(name: &str, id: &str, text: String) -> Response {

@@ -10,7 +10,7 @@ use cresset_hub::policy::national;
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_ui::fixture::{Browser, account};
 
-use crate::ConstituentsGateway;
+use crate::ConcernService;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_advisory_leads_to_its_constituents_and_says_who_may_not_read_it() {
@@ -20,7 +20,7 @@ async fn an_advisory_leads_to_its_constituents_and_says_who_may_not_read_it() {
     let water = hub.context.accounts.snapshot().all().next().unwrap().id;
     let advisory = include_str!("../../../../../testnet/samples/advisory.json").replace("\"GREEN\"", "\"AMBER\"");
     hub.publish(CSAF_MEDIA_TYPE, advisory.clone()).await;
-    let browser = Browser::for_feature(&hub, Arc::new(ConstituentsGateway::new(&hub.context)), &[]);
+    let browser = Browser::for_feature(&hub, Arc::new(ConcernService::new(&hub.context)), &[]);
     let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
     let own = format!("/constituents/{water}");
     let paths = [object.to_owned(), own.clone(), format!("{object}.csv"), format!("{own}/concerns.csv")];
@@ -55,7 +55,7 @@ async fn a_rule_against_csv_files_holds_for_these_too() {
     let at = hub.context.hub.now();
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at };
     tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
-    let browser = Browser::for_feature(&hub, Arc::new(ConstituentsGateway::new(&hub.context)), &[]);
+    let browser = Browser::for_feature(&hub, Arc::new(ConcernService::new(&hub.context)), &[]);
     let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
     for (page, file) in [(object, format!("{object}.csv")), (own.as_str(), format!("{own}/concerns.csv"))] {
         assert!(browser.get(page).await.text().contains("CVE-2026-990042"), "{page}");

@@ -12,15 +12,15 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use crate::{ConcernService, ConstituentsGateway, ReasonVisibility};
+use crate::{ConcernService, ReasonVisibility};
 
 const ADVISORY: &str = include_str!("../../../../../testnet/samples/advisory.json");
 
 async fn start() -> (TestGateway, Arc<ConcernService>) {
     let mut hub = TestGateway::start().await;
-    let gateway = Arc::new(ConstituentsGateway::new(&hub.context));
+    let gateway = Arc::new(ConcernService::new(&hub.context));
     hub.mount(gateway.clone());
-    (hub, gateway.concerns.clone())
+    (hub, gateway)
 }
 
 /// Creates a constituent account with assets, and returns its API key.
