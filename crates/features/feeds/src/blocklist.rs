@@ -60,6 +60,8 @@ pub(crate) struct BlockListParams {
     comments: Option<bool>,
 }
 
+type Lists = Extension<Arc<BlockLists>>;
+
 pub(crate) struct BlockListRequest {
     caller: Caller,
     /// The route handler sets `syntax`.
@@ -105,8 +107,8 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
     (status = 304, description = "The list matches `If-None-Match`.")
 ))]
-pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists.0, wanted, BlockListSyntax::Text).await
+pub(crate) async fn text(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists, wanted, BlockListSyntax::Text).await
 }
 
 /// The domains and addresses of the block list as a DNS response policy zone.
@@ -114,8 +116,8 @@ pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: BlockListReq
     (status = 200, description = "A zone file for any zone name of up to 60 characters.", content_type = "text/plain", body = String),
     (status = 304, description = "The zone matches `If-None-Match`.")
 ))]
-pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists.0, wanted, BlockListSyntax::Rpz).await
+pub(crate) async fn rpz(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists, wanted, BlockListSyntax::Rpz).await
 }
 
 /// The block list as Suricata rules that alert.
@@ -123,18 +125,11 @@ pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: BlockListRequ
     (status = 200, description = "The rules. Each rule's `sid` depends only on its value.", content_type = "text/plain", body = String),
     (status = 304, description = "The rules match `If-None-Match`.")
 ))]
-pub(crate) async fn suricata(
-    lists: Extension<Arc<BlockLists>>,
-    wanted: BlockListRequest,
-) -> Result<Response, HttpError> {
-    serve(lists.0, wanted, BlockListSyntax::Suricata).await
+pub(crate) async fn suricata(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists, wanted, BlockListSyntax::Suricata).await
 }
 
-async fn serve(
-    lists: Arc<BlockLists>,
-    wanted: BlockListRequest,
-    syntax: BlockListSyntax,
-) -> Result<Response, HttpError> {
+async fn serve(lists: Lists, wanted: BlockListRequest, syntax: BlockListSyntax) -> Result<Response, HttpError> {
     let BlockListRequest { caller, filter, comments, known_etags } = wanted;
     let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
     // No comments in the text list by default, because clients may treat every line as a value.

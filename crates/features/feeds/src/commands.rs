@@ -86,11 +86,8 @@ fn text(status: &BlockListStatus) -> String {
         None => "No block list with values has been fetched yet. Until then, growth is not limited.\n".to_owned(),
     };
     if status.sources.iter().any(|source| source.waiting > 0) {
-        text.push('\n');
-        text.push_str(&objects.render());
-        text.push_str(
-            "\nRead them with `cresset show UUID`. Then run `cresset blocklist accept SOURCE` or `reject SOURCE`.\n",
-        );
+        text += &format!("\n{}\n", objects.render());
+        text += "Read them with `cresset show UUID`. Then run `cresset blocklist accept SOURCE` or `reject SOURCE`.\n";
     }
     if status.withheld_by_pap {
         text.push_str(&format!("\nwarning: {PAP_FINDING}\nhint: {PAP_REMEDY}\n"));

@@ -69,13 +69,11 @@ async fn order(
     let reason = reason_of(request.reason)?;
     let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
     let order = match request.order {
-        GrowthAction::Accept | GrowthAction::AcceptRejected => {
-            format!("block lists: accept {values} values of {source}")
-        }
-        GrowthAction::Reject => format!("block lists: reject {values} values of {source}"),
-        GrowthAction::Limit(Some(limit)) => format!("block lists: let {source} add {limit} values a day"),
-        GrowthAction::Limit(None) => format!("block lists: use the automatic limit for {source}"),
+        GrowthAction::Accept | GrowthAction::AcceptRejected => format!("accept {values} values of {source}"),
+        GrowthAction::Reject => format!("reject {values} values of {source}"),
+        GrowthAction::Limit(Some(limit)) => format!("let {source} add {limit} values a day"),
+        GrowthAction::Limit(None) => format!("use the automatic limit for {source}"),
     };
-    block_in_place(|| orders.note(uid, order, reason));
+    block_in_place(|| orders.note(uid, format!("block lists: {order}"), reason));
     Ok(Json(GrowthResponse { source, values }))
 }

@@ -16,6 +16,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+/// The output type of files and rule sets.
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None);
 const KINDS: [FileKind; 3] = [FileKind::File, FileKind::Sigma, FileKind::Yara];
 
 /// A file that the caller sees.
@@ -33,14 +35,9 @@ pub(crate) struct ListedFile {
 #[utoipa::path(get, path = "/feeds/files", tag = "Rules and files", operation_id = "list_files", responses(
     (status = 200, description = "The files, sorted by format and UUID.", body = Vec<ListedFile>)
 ))]
-pub(crate) async fn list(
-    State(context): State<GatewayContext>,
-    caller: Caller,
-) -> Result<Json<Vec<ListedFile>>, HttpError> {
+pub(crate) async fn list(context: State<GatewayContext>, caller: Caller) -> Result<Json<Vec<ListedFile>>, HttpError> {
     let started = Instant::now();
-    let files =
-        read_as(&context.access, caller, OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None), listed)
-            .await;
+    let files = read_as(&context.access, caller, OUTPUT, listed).await;
     pad_search(started).await;
     files.map(Json)
 }
@@ -52,8 +49,7 @@ fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
             let VisibleObject { handle, grant } = listed?;
             let title = reader.describe(&handle, &grant)?.title.map(str::to_owned);
             let uuid = handle.object.uuid.hyphenated();
-            let version = handle.object.version.0;
-            files.push(ListedFile { uuid, version, format: kind.name(), title });
+            files.push(ListedFile { uuid, version: handle.object.version.0, format: kind.name(), title });
         }
     }
     Ok(files)
@@ -75,14 +71,7 @@ pub(crate) async fn download(
     Path(uuid): Path<String>,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let found = read_as(
-        &context.access,
-        caller,
-        OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None),
-        move |reader| open(reader, &uuid),
-    )
-    .await?;
-    let Some((file, tlp)) = found else {
+    let Some((file, tlp)) = read_as(&context.access, caller, OUTPUT, move |reader| open(reader, &uuid)).await? else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such file."));
     };

@@ -12,16 +12,17 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{AuthorisedView, CarriedMarkings, Memo, OutputTarget, Query, Reader};
+use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
 use cresset_hub::publish::submit::options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
-use cresset_policy::ExportSurface;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::IntoParams;
+
+use crate::files::OUTPUT;
 
 /// Maximum total size of the files in a rule set.
 const SET_BYTES_MAX: usize = 64 << 20;
@@ -43,8 +44,8 @@ pub(crate) struct RuleSetParams {
     externals: Option<bool>,
 }
 
-/// A validated rule file in one variant per TLP ceiling, strictest last, each with its maximum size in a set. Cached, so that a
-/// file is not opened and validated for every download.
+/// A validated rule file, once for each TLP label in it (say, only its GREEN rules, then GREEN and AMBER), with the most bytes that
+/// each variant adds to a rule set. Cached, so that a file is not opened and validated for every download.
 struct RuleFileVariants(Vec<(usize, CheckedFile)>);
 
 impl RuleFileVariants {
@@ -98,11 +99,7 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
     let started = Instant::now();
     let access = context.access.clone();
-    let written =
-        read_as(&access, caller, OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None), move |reader| {
-            write(&context, reader, kind, set, ceiling)
-        })
-        .await;
+    let written = read_as(&access, caller, OUTPUT, move |reader| write(&context, reader, kind, set, ceiling)).await;
     pad_search(started).await;
     let (text, strictest) = written?;
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];

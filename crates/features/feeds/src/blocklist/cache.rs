@@ -33,7 +33,7 @@ pub(super) struct ViewCacheKey {
 
 type SharedView = Arc<Mutex<BlockListView>>;
 
-/// Includes the client, because a fast cache hit across permissions would reveal that another client sees the same data.
+/// The cache key of a list. Kinds of client never share a list: a fast response would tell one that the other sees the same data.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct ListKey {
     pub(super) client: Client,

@@ -67,10 +67,8 @@ pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a BlockListObject>, source
 /// small urgent event can overtake a large import.
 fn admit(accepted: &[&BlockListObject], recent: &[&mut BlockListObject], limit: usize) -> Vec<ListingStatus> {
     let mut new: HashSet<&str> = recent.iter().flat_map(|part| part.added()).collect();
-    for BlockListObject { table, .. } in accepted.iter().copied() {
-        for row in &table.rows {
-            new.remove(table.text(row));
-        }
+    for text in accepted.iter().flat_map(|part| part.table.rows.iter().map(move |row| part.table.text(row))) {
+        new.remove(text);
     }
     let mut window = VecDeque::<(u64, usize)>::new();
     let mut used = 0;

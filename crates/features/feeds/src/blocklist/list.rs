@@ -123,14 +123,8 @@ impl MergedBlockList {
                 let at = position.row as usize;
                 let pattern = part.table.pattern(row);
                 let hub = (!part.table.is_anonymous).then_some(&part.origin);
-                Some(CandidateReport {
-                    position,
-                    row,
-                    pattern,
-                    hub,
-                    report: part.report(at, row),
-                    standing: part.standing_of(at),
-                })
+                let report = part.report(at, row);
+                Some(CandidateReport { position, row, pattern, hub, report, standing: part.standing_of(at) })
             }));
             let before = list.len();
             list.decide(&mut candidates, filter, now);

@@ -180,12 +180,8 @@ impl BlockLists {
             self.sources(view, false);
             Vec::from_iter(by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub))
         })?;
-        match due.filter(|due| !due.is_empty()) {
-            Some(due) => {
-                self.decisions.change(|it| due.iter().for_each(|hub| it.source_mut(hub).accept_until(settled)))
-            }
-            None => Ok(()),
-        }
+        let Some(due) = due.filter(|due| !due.is_empty()) else { return Ok(()) };
+        self.decisions.change(|it| due.iter().for_each(|hub| it.source_mut(hub).accept_until(settled)))
     }
 
     /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
@@ -206,11 +202,8 @@ impl BlockLists {
         let account = AccountId::of_connector("block lists");
         let organisation = ObjectUuid([0; 16]);
         let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
-        self.context.access.reader(
-            principal,
-            OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
-            request,
-        )
+        let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
+        self.context.access.reader(principal, output, request)
     }
 
     /// Summarises each source and updates [`Self::waiting`]. Computing a limit scans all values, so without `all_limits` it is left
@@ -230,11 +223,9 @@ impl BlockLists {
         let mut waiting = self.waiting.lock();
         let earlier = std::mem::replace(&mut *waiting, sources.iter().filter(|it| it.waiting > 0).cloned().collect());
         for new in waiting.iter().filter(|new| earlier.iter().all(|known| known.source != new.source)) {
-            let source = new.source.as_str();
-            let values = new.waiting;
             tracing::warn!(
-                source,
-                values,
+                source = new.source.as_str(),
+                values = new.waiting,
                 "new block list values are waiting for approval; run `cresset blocklist status`"
             );
         }

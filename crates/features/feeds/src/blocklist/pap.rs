@@ -41,9 +41,8 @@ impl<F: Fn(BlockListForm, Tlp) -> bool> PapProbe<'_, F> {
     pub(super) fn has_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let sorts = reader.derive(handle, |authorised: AuthorisedView| {
             let table = BlockValueTable::new(&authorised, self.formats, self.guard);
-            Some(BlockableValueTypes(
-                table.rows.iter().filter(|row| !row.is_benign).map(|row| (row.form, row.tlp)).collect(),
-            ))
+            let blockable = table.rows.iter().filter(|row| !row.is_benign);
+            Some(BlockableValueTypes(blockable.map(|row| (row.form, row.tlp)).collect()))
         })?;
         Ok(sorts.is_some_and(|sorts| sorts.0.iter().any(|(form, tlp)| (self.wants)(*form, *tlp))))
     }

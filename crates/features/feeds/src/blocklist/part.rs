@@ -39,7 +39,7 @@ pub(super) struct BlockListObject {
     /// The rows that have sightings, in order, with their reports.
     pub(super) sighted: Box<[(usize, IndicatorReport)]>,
     pub(super) standing: ListingStatus,
-    /// Looked up only when growth has to be counted.
+    /// The last accepted version. `None` until it is needed to count the values that the current version adds.
     pub(super) base: Option<LastAcceptedVersion>,
 }
 
@@ -49,7 +49,7 @@ impl BlockListObject {
         found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
     }
 
-    /// The object's position in its source's admission order. An edit keeps it, so that later waiting objects do not move up.
+    /// The object's place in the queue for its hub's daily limit. An edit keeps the place, so later objects do not move up.
     pub(super) fn arrival(&self) -> (u64, u64) {
         self.base.as_ref().map_or((self.stored, self.table.object.index.0), |base| base.arrival)
     }

@@ -36,7 +36,7 @@ pub(super) struct BlockValueRow {
     pub(super) report: IndicatorReport,
 }
 
-/// The values for detection in the visible part of one version. It does not depend on the time.
+/// The blockable values that a reader may see in one object version. Expiry and scores are applied later, when a list is built.
 pub(super) struct BlockValueTable {
     /// Unique in this process.
     pub(super) id: u64,
@@ -131,9 +131,8 @@ impl ValueTableRegistry {
     ) -> Result<Option<Arc<BlockValueTable>>, StoreError> {
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
         let [.., last] = handle.object.uuid.0;
-        let Some(mut known) = self.0.get(usize::from(last) % STRIPES).map(|stripe| stripe.lock()) else {
-            return Ok(None);
-        };
+        let Some(stripe) = self.0.get(usize::from(last) % STRIPES) else { return Ok(None) };
+        let mut known = stripe.lock();
         if let Some(table) = known.get(&(handle.object, grant.digest(), guard.generation())).and_then(Weak::upgrade) {
             return Ok(Some(table));
         }

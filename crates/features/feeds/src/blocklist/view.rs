@@ -42,7 +42,7 @@ pub(super) struct BlockListView {
     pub(super) decisions: Arc<GrowthDecisions>,
     /// Objects that were stored before this time did not fit; 0 if all did.
     pub(super) complete_since: u64,
-    /// Equal for views that give the same lists.
+    /// A hash of the objects, their sightings and their listing status. It is part of the cache key of the lists built from them.
     pub(super) digest: u64,
     /// `None` until a refresh completes. A failed or cancelled refresh keeps its tables for the next one.
     checkpoint: Option<ReadCheckpoint>,
