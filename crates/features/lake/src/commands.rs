@@ -42,8 +42,7 @@ pub fn run(client: &ControlClient, command: &LakeCommand, output: Output) -> Com
         LakeCommand::Export { directory, account, training } => {
             let directory = files::absolute(directory)?;
             let request = ExportRequest { directory, account: account.clone(), training: *training };
-            let summary: LakeSummary = client.post("/v1/lake/export", &request)?;
-            output.finish(&summary, |summary| exported(&request, summary))
+            output.finish(&client.post("/v1/lake/export", &request)?, |summary| exported(&request, summary))
         }
         LakeCommand::Status => {
             let list: LakeList = client.get("/v1/lake")?;

@@ -118,10 +118,6 @@ fn s3_hint(status: u16, code: &str) -> Option<&'static str> {
 }
 
 fn file_hint(cause: &io::Error) -> Option<&'static str> {
-    Some(match cause.kind() {
-        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            "the hub writes the files itself; under systemd, use /var/spool/cresset or extend ReadWritePaths"
-        }
-        _ => return None,
-    })
+    matches!(cause.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem)
+        .then_some("the hub writes the files itself; under systemd, use /var/spool/cresset or extend ReadWritePaths")
 }

@@ -55,9 +55,8 @@ pub(crate) fn update(
         let start = number * TILE_WIDTH;
         add(format!("tile/entries/{}", number_path(number, width)), earlier.0.saturating_sub(start), width, &|| {
             let leaves: Vec<_> = logs.entries(&log.id, start..start + width)?.iter().map(|entry| entry.leaf).collect();
-            (leaves.len() as u64 == width)
-                .then(|| encode_leaves(&leaves))
-                .ok_or(StoreError::Inconsistent { what: "log" })
+            let is_complete = leaves.len() as u64 == width;
+            is_complete.then(|| encode_leaves(&leaves)).ok_or(StoreError::Inconsistent { what: "log" })
         })?;
     }
     for (tile, width) in tiles_of(size).filter(|(tile, width)| tile.width_in(earlier) < *width) {

@@ -93,7 +93,7 @@ impl Exporter<'_> {
         let request = Arc::new(());
         let reader = self.reader(&account, &request);
         // A changed manifest means that the lake was emptied, restored or remounted.
-        let remembered = remembered.filter(|(state, _)| state.stored == stored && state.is_of(&manifest));
+        let remembered = remembered.filter(|(state, _)| state.stored == stored && state.account == manifest.account);
         let (checkpoint, changed) = reader.changed_since(remembered.as_ref().map(|(_, checkpoint)| checkpoint))?;
         let mut state = match remembered.filter(|_| changed.is_some()) {
             Some((state, _)) => state,
@@ -162,11 +162,8 @@ impl Exporter<'_> {
 
     /// Policy treats the lake like a CSV export, so TLP:RED is excluded for every account.
     fn reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
-        let reader = self.context.access.reader(
-            account.principal(),
-            OutputTarget::machine(ExportSurface::Csv, CarriedMarkings::All),
-            Arc::downgrade(request),
-        );
+        let output = OutputTarget::machine(ExportSurface::Csv, CarriedMarkings::All);
+        let reader = self.context.access.reader(account.principal(), output, Arc::downgrade(request));
         if self.content == LakeContent::Training { reader.for_training() } else { reader }
     }
 }

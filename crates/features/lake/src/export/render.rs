@@ -8,7 +8,7 @@ use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_provenance::StoreError;
 use tokio_util::sync::CancellationToken;
 
-use super::scan::{ExportableObject, ExportableVersion, FeedScanner};
+use super::scan::{FeedScanner, LakeObject, LakeVersion};
 use super::threads;
 use crate::error::LakeError;
 use crate::tables::{LeafProvenance, ObjectRowBuilder, PartFiles, RowBatch, Table, VersionProvenance};
@@ -38,7 +38,7 @@ pub(super) struct Renderer<'a> {
 
 impl Renderer<'_> {
     /// Decrypting and verifying is most of the work, so the objects are spread over threads.
-    pub(super) fn render(&self, members: &[ExportableObject]) -> Result<RenderedPart, LakeError> {
+    pub(super) fn render(&self, members: &[LakeObject]) -> Result<RenderedPart, LakeError> {
         let files = PartFiles::default();
         let next = AtomicUsize::new(0);
         let work = || -> Result<(u64, u64), LakeError> {
@@ -56,7 +56,7 @@ impl Renderer<'_> {
     }
 
     /// Returns the fingerprints of the rows that were added.
-    fn add_member(&self, batch: &mut RowBatch<'_>, member: &ExportableObject) -> Result<(u64, u64), LakeError> {
+    fn add_member(&self, batch: &mut RowBatch<'_>, member: &LakeObject) -> Result<(u64, u64), LakeError> {
         if self.stop.is_cancelled() {
             return Err(LakeError::Interrupted);
         }
@@ -101,7 +101,7 @@ impl Renderer<'_> {
         Ok(object.add_sightings(batch, sightings)?)
     }
 
-    fn version(&self, visible: &ExportableVersion) -> Result<VersionProvenance, StoreError> {
+    fn version(&self, visible: &LakeVersion) -> Result<VersionProvenance, StoreError> {
         let object = visible.handle.object;
         let membership = self.scanner.context.hub.membership();
         let mut version = VersionProvenance { number: object.version, stored: visible.handle.stored, leaf: None };

@@ -20,28 +20,21 @@ const OBJECT_WEIGHT: u64 = 8;
 const EARLIER_VERSIONS_MAX: usize = 64;
 
 pub(super) struct ScannedRange {
-    pub(super) members: Vec<ExportableObject>,
+    pub(super) members: Vec<LakeObject>,
     pub(super) until: Cursor,
     /// The size in units. Includes hidden objects, because a policy change can make them visible.
     pub(super) weight: u64,
 }
 
-/// The current version of an object, visible or not.
-struct ScannedObject {
-    uuid: ObjectUuid,
-    weight: u64,
-    member: Option<ExportableObject>,
-}
-
-pub(super) struct ExportableObject {
-    pub(super) current: ExportableVersion,
+pub(super) struct LakeObject {
+    pub(super) current: LakeVersion,
     /// Oldest first.
-    pub(super) earlier: Vec<ExportableVersion>,
+    pub(super) earlier: Vec<LakeVersion>,
     /// A hash of everything that the object's rows depend on. Fingerprints of several objects are combined by addition.
     pub(super) fingerprint: u64,
 }
 
-pub(super) struct ExportableVersion {
+pub(super) struct LakeVersion {
     pub(super) handle: ObjectHandle,
     pub(super) is_anonymous: bool,
     /// Digest of the access grant. It changes when policy shows more or less of the version.
@@ -65,11 +58,9 @@ impl FeedScanner<'_> {
             let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
             let _prefetch = self.context.access.prefetch(&uuids);
             let examined = threads::map(&rows, |(_, stored)| self.examine(stored));
-            for ((cursor, _), examined) in rows.iter().zip(examined) {
+            for ((cursor, stored), examined) in rows.iter().zip(examined) {
                 scanned.until = *cursor;
-                let Some(ScannedObject { weight, member, .. }) = examined?.filter(|it| seen.insert(it.uuid)) else {
-                    continue;
-                };
+                let Some((weight, member)) = examined?.filter(|_| seen.insert(stored.object.uuid)) else { continue };
                 scanned.weight += weight;
                 scanned.members.extend(member);
                 if scanned.weight >= weight_max {
@@ -84,18 +75,18 @@ impl FeedScanner<'_> {
         Ok(scanned)
     }
 
-    pub(super) fn sightings(&self, member: &ExportableObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
+    pub(super) fn sightings(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
         let sightings = self.context.sightings.visible(self.reader, &member.current.handle)?;
         let facts: Vec<_> = sightings.iter().map(|it| (it.reported.sighting.uuid, it.is_attributable)).collect();
         let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
         Ok((sightings, fingerprint))
     }
 
-    /// Returns `None` if the version is not exported.
-    fn examine(&self, handle: &ObjectHandle) -> Result<Option<ScannedObject>, StoreError> {
+    /// Returns the weight of an object's current version, and the object if it is visible. Other versions give `None`.
+    fn examine(&self, handle: &ObjectHandle) -> Result<Option<(u64, Option<LakeObject>)>, StoreError> {
         let Some(earlier) = self.earlier_versions(handle)? else { return Ok(None) };
         let weight = handle.units + OBJECT_WEIGHT + earlier.len() as u64;
-        Ok(Some(ScannedObject { uuid: handle.object.uuid, weight, member: self.member(handle.clone(), earlier)? }))
+        Ok(Some((weight, self.member(handle.clone(), earlier)?)))
     }
 
     /// Returns the versions before `handle`, or `None` if `handle` is withdrawn, superseded or only a reference.
@@ -114,22 +105,17 @@ impl FeedScanner<'_> {
         Ok(Some(versions))
     }
 
-    fn member(
-        &self,
-        handle: ObjectHandle,
-        versions: Vec<ObjectHandle>,
-    ) -> Result<Option<ExportableObject>, StoreError> {
+    fn member(&self, handle: ObjectHandle, versions: Vec<ObjectHandle>) -> Result<Option<LakeObject>, StoreError> {
         let Some(current) = self.visible(handle)? else { return Ok(None) };
         let mut earlier = Vec::new();
         for version in versions {
-            // If the current version is anonymous, an earlier version's leaf would reveal its origin.
-            earlier.extend(
-                self.visible(version)?
-                    .map(|it| ExportableVersion { is_anonymous: it.is_anonymous || current.is_anonymous, ..it }),
-            );
+            let Some(mut version) = self.visible(version)? else { continue };
+            // If the current version is anonymous, the log entry of an earlier version would reveal which hub published it.
+            version.is_anonymous |= current.is_anonymous;
+            earlier.push(version);
         }
         let membership = self.context.hub.membership();
-        let facts = |visible: &ExportableVersion| {
+        let facts = |visible: &LakeVersion| {
             let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
             // Omit an anonymous origin, because it could be guessed from the fingerprints in the manifest.
             let hub = membership.roster.hub(origin).filter(|_| !visible.is_anonymous);
@@ -137,13 +123,13 @@ impl FeedScanner<'_> {
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
         };
         let facts: Vec<_> = earlier.iter().chain([&current]).map(facts).collect();
-        Ok(Some(ExportableObject { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
+        Ok(Some(LakeObject { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
     }
 
-    /// Bypasses the grant cache, which a full scan would flood.
-    fn visible(&self, handle: ObjectHandle) -> Result<Option<ExportableVersion>, StoreError> {
+    /// Returns the version if policy lets the account see it. Bypasses the decision cache, which a full scan would flood.
+    fn visible(&self, handle: ObjectHandle) -> Result<Option<LakeVersion>, StoreError> {
         let grant = self.reader.superseded_grant(&handle)?;
-        Ok(grant.map(|grant| ExportableVersion { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
+        Ok(grant.map(|grant| LakeVersion { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
     }
 
     /// A repaired version appears twice in the change feed. Keeps it only in the range of the later entry.

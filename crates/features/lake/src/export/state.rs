@@ -24,7 +24,7 @@ pub struct LakeSummary {
 
 pub(super) struct LakeState {
     hub: String,
-    account: Option<String>,
+    pub(super) account: Option<String>,
     pub(super) parts: Vec<LakePart>,
     files: BTreeSet<(Table, u64)>,
     pub(super) stored: Option<Vec<u8>>,
@@ -57,11 +57,6 @@ impl LakeState {
             parts.push(LakePart::new(std::mem::replace(&mut after, until), until, written));
         }
         Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, stored: None, files_written: 0 })
-    }
-
-    /// Whether this state belongs to the manifest's account.
-    pub(super) fn is_of(&self, manifest: &Manifest) -> bool {
-        self.account == manifest.account
     }
 
     /// Writes the manifest if it has changed.
@@ -111,15 +106,12 @@ impl LakeState {
     ) -> Result<(), LakeError> {
         let Some(mut written) = self.parts.get(position).map(|part| part.written.clone()) else { return Ok(()) };
         for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
-            match rendered.files.remove(&table) {
-                Some((content, rows)) => {
-                    self.put(target, (table, written.number), content)?;
-                    written.rows.insert(table, rows);
-                }
-                None => {
-                    self.delete(target, (table, written.number))?;
-                    written.rows.remove(&table);
-                }
+            if let Some((content, rows)) = rendered.files.remove(&table) {
+                self.put(target, (table, written.number), content)?;
+                written.rows.insert(table, rows);
+            } else {
+                self.delete(target, (table, written.number))?;
+                written.rows.remove(&table);
             }
         }
         written.sightings = Some(rendered.sightings);

@@ -114,7 +114,7 @@ impl<'a> ObjectRowBuilder<'a> {
         Ok(())
     }
 
-    /// The row of the table `objects`, under the strictest marking of the units that it quotes.
+    /// Adds the object's row to the table `objects`. The row gets the strictest marking of the title, creator and tags in it.
     fn add_summary(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let units = self.view.units();
         let media_type = &self.view.share().media_type;
@@ -181,7 +181,7 @@ impl<'a> ObjectRowBuilder<'a> {
         Ok(())
     }
 
-    /// One row for each topic and each marking under which the object names it.
+    /// Adds one row per topic and marking: an actor named in both a GREEN and an AMBER part of the object gets two rows.
     fn add_topics(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let schema = self.formats.schema(&self.view.share().media_type);
         let mut named = BTreeSet::new();

@@ -151,8 +151,7 @@ impl Bucket {
         let secret = self.credentials.secret();
         let now = SystemTime::now().try_into().unwrap_or_default();
         let query = query.iter().copied();
-        let headers = std::iter::empty();
-        rusty_s3::signing::sign(&now, verb, url, id, secret, None, &self.region, SIGNATURE_S, query, headers)
+        rusty_s3::signing::sign(&now, verb, url, id, secret, None, &self.region, SIGNATURE_S, query, std::iter::empty())
     }
 }
 
