@@ -22,13 +22,9 @@ pub(crate) fn success(result: &Value) -> CallToolResult {
         }
         answer
     };
-    match TEXT_CHARS.into_iter().map(cut).find(|answer| answer.to_string().len() <= RESULT_BYTES_MAX) {
-        Some(answer) => CallToolResult::structured(answer),
-        None => {
-            let reason = format!("the result would have more than {} KiB; ask for less", RESULT_BYTES_MAX >> 10);
-            invalid(&QueryError::new("limit", reason))
-        }
-    }
+    let fitting = TEXT_CHARS.into_iter().map(cut).find(|answer| answer.to_string().len() <= RESULT_BYTES_MAX);
+    let reason = format!("the result would have more than {} KiB; ask for less", RESULT_BYTES_MAX >> 10);
+    fitting.map_or_else(|| invalid(&QueryError::new("limit", reason)), CallToolResult::structured)
 }
 
 /// The error for both hidden and missing objects, so that callers cannot tell them apart.

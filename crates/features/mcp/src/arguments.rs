@@ -4,6 +4,8 @@ use cresset_analysis::QueryError;
 use rmcp::model::JsonObject;
 use serde_json::{Value, json};
 
+use self::ToolParameterType::{Choice, Count, Text, Texts};
+
 pub(crate) struct ToolParameter {
     name: &'static str,
     kind: ToolParameterType,
@@ -23,26 +25,24 @@ pub(crate) enum ToolParameterType {
 
 pub(crate) struct ToolArguments(JsonObject);
 
+pub(crate) const fn optional(name: &'static str, kind: ToolParameterType, description: &'static str) -> ToolParameter {
+    ToolParameter { name, kind, is_required: false, description }
+}
+
+pub(crate) const fn required(name: &'static str, kind: ToolParameterType, description: &'static str) -> ToolParameter {
+    ToolParameter { name, kind, is_required: true, description }
+}
+
 impl ToolParameter {
-    pub(crate) const fn optional(name: &'static str, kind: ToolParameterType, description: &'static str) -> Self {
-        Self { name, kind, is_required: false, description }
-    }
-
-    pub(crate) const fn required(name: &'static str, kind: ToolParameterType, description: &'static str) -> Self {
-        Self { name, kind, is_required: true, description }
-    }
-
     fn schema(&self) -> Value {
         let about = self.description;
         match self.kind {
-            ToolParameterType::Text => json!({ "type": "string", "description": about }),
-            ToolParameterType::Texts(max) => {
+            Text => json!({ "type": "string", "description": about }),
+            Texts(max) => {
                 json!({ "type": "array", "items": { "type": "string" }, "maxItems": max, "description": about })
             }
-            ToolParameterType::Choice(names) => json!({ "type": "string", "enum": names, "description": about }),
-            ToolParameterType::Count(max) => {
-                json!({ "type": "integer", "minimum": 1, "maximum": max, "description": about })
-            }
+            Choice(names) => json!({ "type": "string", "enum": names, "description": about }),
+            Count(max) => json!({ "type": "integer", "minimum": 1, "maximum": max, "description": about }),
         }
     }
 
@@ -52,27 +52,23 @@ impl ToolParameter {
         };
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let expected = match (self.kind, value) {
-            (ToolParameterType::Text, Value::String(_)) => return Ok(()),
-            (ToolParameterType::Text, _) => "a string".to_owned(),
-            (ToolParameterType::Texts(max), Value::Array(entries)) if entries.len() > max => {
-                return Err(QueryError::new(
-                    self.name,
-                    format!("it has {} entries; give at most {max} in a call", entries.len()),
-                ));
+            (Text, Value::String(_)) => return Ok(()),
+            (Text, _) => "a string".to_owned(),
+            (Texts(max), Value::Array(entries)) if entries.len() > max => {
+                let reason = format!("it has {} entries; give at most {max} in a call", entries.len());
+                return Err(QueryError::new(self.name, reason));
             }
-            (ToolParameterType::Texts(_), Value::Array(entries)) => {
+            (Texts(_), Value::Array(entries)) => {
                 let Some((number, entry)) = (1_usize..).zip(entries).find(|(_, entry)| !entry.is_string()) else {
                     return Ok(());
                 };
                 return Err(QueryError::expected(self.name, &text(entry), format!("a string as entry {number}")));
             }
-            (ToolParameterType::Texts(_), _) => "an array of strings".to_owned(),
-            (ToolParameterType::Choice(names), Value::String(name)) if names.contains(&name.as_str()) => return Ok(()),
-            (ToolParameterType::Choice(names), _) => format!("one of {}", names.join(", ")),
-            (ToolParameterType::Count(max), _) if value.as_u64().is_some_and(|count| (1..=max).contains(&count)) => {
-                return Ok(());
-            }
-            (ToolParameterType::Count(max), _) => format!("an integer from 1 to {max}"),
+            (Texts(_), _) => "an array of strings".to_owned(),
+            (Choice(names), Value::String(name)) if names.contains(&name.as_str()) => return Ok(()),
+            (Choice(names), _) => format!("one of {}", names.join(", ")),
+            (Count(max), _) if value.as_u64().is_some_and(|count| (1..=max).contains(&count)) => return Ok(()),
+            (Count(max), _) => format!("an integer from 1 to {max}"),
         };
         Err(QueryError::expected(self.name, &text(value), expected))
     }

@@ -87,11 +87,7 @@ fn routes() -> OpenApiRouter<Arc<McpGateway>> {
     ),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn message(
-    State(gateway): State<Arc<McpGateway>>,
-    caller: Caller,
-    request: Request,
-) -> Result<Response, HttpError> {
+async fn message(gateway: State<Arc<McpGateway>>, caller: Caller, request: Request) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
     gateway.admit(&parts.headers)?;
     let request = Request::from_parts(parts, Body::from(read_body(body, REQUEST_BYTES_MAX).await?));

@@ -69,14 +69,8 @@ pub(crate) fn page(
     let prefix = format!("{}-", shown.handle().object.version.0);
     let stale =
         || QueryError::new("cursor", "it does not belong to this version of the object; start again without it");
-    let start = match cursor {
-        Some(cursor) => cursor
-            .strip_prefix(&prefix)
-            .and_then(UnitPageCursor::parse)
-            .filter(|it| it.unit < units.len())
-            .ok_or_else(stale)?,
-        None => UnitPageCursor::default(),
-    };
+    let parse = |text: &str| UnitPageCursor::parse(text.strip_prefix(&prefix)?).filter(|it| it.unit < units.len());
+    let start = cursor.map_or(Some(UnitPageCursor::default()), parse).ok_or_else(stale)?;
     let mut page = ObjectUnitsPage { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
@@ -110,7 +104,7 @@ impl UnitPart {
         let mut part = Self::new(unit, from.unit + 1, path(shared));
         let mut heading = UNIT_BYTES + part.type_name.len() + part.at.len();
         for (number, field) in unit.attributes.iter().enumerate().skip(from.field) {
-            // Skip generalised forms that follow a more exact value, because they add nothing.
+            // Skip a generalised copy, such as the network of an address, if the more exact value was just shown.
             let previous = number.checked_sub(1).and_then(|previous| unit.attributes.get(previous));
             let is_repeated = field.coarser_of().is_some() && previous.is_some_and(|it| place(it) == place(field));
             if is_repeated || matches!(field.value.as_str(), "\"\"" | "null" | "[]" | "{}") {
@@ -129,7 +123,7 @@ impl UnitPart {
             let fitting = match cost + value.len() {
                 all if all <= *room => value.len(),
                 _ if value.len() <= PAGE_BYTES / 2 => 0,
-                _ => (0..=room.saturating_sub(cost)).rev().find(|end| value.is_char_boundary(*end)).unwrap_or(0),
+                _ => value.floor_char_boundary(room.saturating_sub(cost)),
             };
             if fitting > 0 {
                 part.fields.push(format!("{name}: {}", value.get(..fitting)?));

@@ -11,7 +11,8 @@ use cresset_protocol::ids::ObjectUuid;
 use rmcp::model::{self, JsonObject, ToolAnnotations};
 use serde_json::{Value, json};
 
-use crate::arguments::{ToolArguments, ToolParameter, ToolParameterType, schema};
+use crate::arguments::ToolParameterType::{Choice, Count, Text, Texts};
+use crate::arguments::{ToolArguments, ToolParameter, ToolParameterType, optional, required, schema};
 use crate::reading;
 
 /// Default number of objects in a result.
@@ -33,16 +34,11 @@ pub(crate) struct McpTool {
     run: fn(&GatewayContext, &Reader<'_>, &ToolArguments) -> McpToolResult,
 }
 
-const FILTER: ToolParameterType = ToolParameterType::Texts(CONDITIONS_MAX);
-const UUID: ToolParameter =
-    ToolParameter::required("uuid", ToolParameterType::Text, "The `uuid` of an object, from another tool's result.");
-const CURSOR: ToolParameter = ToolParameter::optional(
-    "cursor",
-    ToolParameterType::Text,
-    "The `next` of the previous result, with the same other arguments.",
-);
-const LIMIT: ToolParameter =
-    ToolParameter::optional("limit", ToolParameterType::Count(LISTED_MAX), "Objects to list; 10 by default.");
+const FILTER: ToolParameterType = Texts(CONDITIONS_MAX);
+const UUID: ToolParameter = required("uuid", Text, "The `uuid` of an object, from another tool's result.");
+const CURSOR: ToolParameter =
+    optional("cursor", Text, "The `next` of the previous result, with the same other arguments.");
+const LIMIT: ToolParameter = optional("limit", Count(LISTED_MAX), "Objects to list; 10 by default.");
 
 pub(crate) static TOOLS: [McpTool; 5] = [
     McpTool {
@@ -52,38 +48,30 @@ pub(crate) static TOOLS: [McpTool; 5] = [
             conditions must hold; without any, it lists the newest objects. Each hit has a UUID, title, TLP label, origin and the \
             passage that matched. If `next` is not null, there are more hits.",
         parameters: &[
-            ToolParameter::optional(
+            optional(
                 "text",
-                ToolParameterType::Text,
+                Text,
                 "Keywords, not a question: words, \"phrases\", prefixes* and indicators, all of which an object must have. Case and \
                  accents do not matter. There is no OR and no NOT.",
             ),
-            ToolParameter::optional("values", FILTER, "Indicators or whole tags, all of which an object must have."),
-            ToolParameter::optional(
+            optional("values", FILTER, "Indicators or whole tags, all of which an object must have."),
+            optional(
                 "topics",
                 FILTER,
                 "KIND:NAME, such as actor:APT28, technique:T1059.001 or vulnerability:CVE-2024-3094. The other kinds are malware, \
                  campaign and product. An object must name all.",
             ),
-            ToolParameter::optional("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
-            ToolParameter::optional(
-                "sectors",
-                FILTER,
-                "NIS2 sectors such as energy or health. An object names one of them.",
-            ),
-            ToolParameter::optional("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
-            ToolParameter::optional("tlp", FILTER, "Some of clear, green and amber."),
-            ToolParameter::optional(
+            optional("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
+            optional("sectors", FILTER, "NIS2 sectors such as energy or health. An object names one of them."),
+            optional("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
+            optional("tlp", FILTER, "Some of clear, green and amber."),
+            optional(
                 "since",
-                ToolParameterType::Text,
+                Text,
                 "Arrived at this hub at or after: a duration before now (24h, 7d), a day (2026-12-01) or a time in ISO 8601.",
             ),
-            ToolParameter::optional("until", ToolParameterType::Text, "Arrived at or before, in the same forms."),
-            ToolParameter::optional(
-                "sort",
-                ToolParameterType::Choice(&["newest", "oldest", "title"]),
-                "The order; newest by default.",
-            ),
+            optional("until", Text, "Arrived at or before, in the same forms."),
+            optional("sort", Choice(&["newest", "oldest", "title"]), "The order; newest by default."),
             LIMIT,
             CURSOR,
         ],
@@ -95,9 +83,9 @@ pub(crate) static TOOLS: [McpTool; 5] = [
         description: "Checks a list of indicators at once. For each, it says in how many objects it is, from which countries, when it \
             was first and last reported, and whether it is known to be benign. A value with 0 objects is unknown, which does not \
             mean harmless. Use `profile` for the details of one.",
-        parameters: &[ToolParameter::required(
+        parameters: &[required(
             "values",
-            ToolParameterType::Texts(VALUES_MAX),
+            Texts(VALUES_MAX),
             "IP addresses, networks, domains, URLs, hashes, e-mail addresses or CVE ids, one in each entry, defanged or not.",
         )],
         run: look_up_values,
@@ -110,18 +98,14 @@ pub(crate) static TOOLS: [McpTool; 5] = [
             and the newest objects. For a CVE, `exploited` names the catalogues at this hub that list it as exploited. Give exactly \
             one of `value`, `topic`, `tag` and `name`.",
         parameters: &[
-            ToolParameter::optional("value", ToolParameterType::Text, "An indicator, a CVE id or an ATT&CK id."),
-            ToolParameter::optional(
+            optional("value", Text, "An indicator, a CVE id or an ATT&CK id."),
+            optional(
                 "topic",
-                ToolParameterType::Text,
+                Text,
                 "KIND:NAME, such as actor:APT28. The kinds are actor, malware, campaign, technique, vulnerability and product.",
             ),
-            ToolParameter::optional("tag", ToolParameterType::Text, "A whole tag."),
-            ToolParameter::optional(
-                "name",
-                ToolParameterType::Text,
-                "A name as titles and texts write it, such as that of a campaign.",
-            ),
+            optional("tag", Text, "A whole tag."),
+            optional("name", Text, "A name as titles and texts write it, such as that of a campaign."),
             LIMIT,
         ],
         run: profile_subject,
@@ -141,10 +125,7 @@ pub(crate) static TOOLS: [McpTool; 5] = [
         description: "Finds the objects that share rare indicators or ATT&CK techniques with one object, best first, and names what \
             each shares. Use it to see whether other countries have reported the same campaign. An overlap is a lead, not an \
             attribution.",
-        parameters: &[
-            UUID,
-            ToolParameter::optional("limit", ToolParameterType::Count(RELATED_MAX), "Objects to list; 10 by default."),
-        ],
+        parameters: &[UUID, optional("limit", Count(RELATED_MAX), "Objects to list; 10 by default.")],
         run: related_objects,
     },
 ];
@@ -196,11 +177,8 @@ fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &Too
 
 fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let [value, tag, topic, name] = ["value", "tag", "topic", "name"].map(|name| arguments.text(name));
-    Ok(Some(json!(profile(
-        context,
-        reader,
-        &ProfileRequest { value, tag, topic, name, limit: Some(limit(arguments)) }
-    )?)))
+    let request = ProfileRequest { value, tag, topic, name, limit: Some(limit(arguments)) };
+    Ok(Some(json!(profile(context, reader, &request)?)))
 }
 
 fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
@@ -213,9 +191,8 @@ fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolAr
 }
 
 fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
-    let Some(mut found) = related(context, reader, &arguments.text("uuid").unwrap_or_default())? else {
-        return Ok(None);
-    };
+    let uuid = arguments.text("uuid").unwrap_or_default();
+    let Some(mut found) = related(context, reader, &uuid)? else { return Ok(None) };
     found.related.truncate(limit(arguments));
     Ok(Some(json!(found)))
 }
