@@ -70,13 +70,8 @@ impl Channel {
         sources: ChannelSources,
         rows: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let handle = ConnectorHandle::new(
-            &sources.hub,
-            "notify",
-            &config.name,
-            ConnectorDirection::Push,
-            ConnectorSchedule::every(DEFERRAL_S),
-        );
+        let schedule = ConnectorSchedule::every(DEFERRAL_S);
+        let handle = ConnectorHandle::new(&sources.hub, "notify", &config.name, ConnectorDirection::Push, schedule);
         let outbox = Arc::new(Outbox::open(rows, handle.clone())?);
         Ok(Self {
             opened_at: sources.access.feed_head()?,
@@ -112,7 +107,6 @@ impl Channel {
     }
 
     pub(crate) fn status(&self) -> ChannelStatus {
-        let backlog = self.outbox.backlog();
         let last_success = *self.last_accepted.lock();
         ChannelStatus {
             destination: self.config.destination_text(),
@@ -122,7 +116,7 @@ impl Channel {
             watched: self.config.watch.len(),
             changed: self.change.clone(),
             ceiling: self.config.ceiling.label().to_owned(),
-            target: TargetStatus { backlog, last_success, ..self.handle.status() },
+            target: TargetStatus { backlog: self.outbox.backlog(), last_success, ..self.handle.status() },
         }
     }
 

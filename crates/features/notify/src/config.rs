@@ -116,20 +116,8 @@ pub(crate) struct MailRoute {
 #[error("{}", self.problem())]
 pub struct ConfigError {
     channel: String,
-    key: &'static str,
-    reason: Problem,
-}
-
-impl ConfigError {
-    /// The key of the setting.
-    pub fn key(&self) -> &'static str {
-        self.key
-    }
-
-    /// Why the setting is invalid.
-    pub fn reason(&self) -> &Problem {
-        &self.reason
-    }
+    pub(crate) key: &'static str,
+    pub(crate) reason: Problem,
 }
 
 impl Diagnostic for ConfigError {
@@ -234,35 +222,24 @@ impl ChannelConfig {
         self.digest.as_deref().map(duration::seconds).transpose().map_err(|error| self.error("digest", error))?;
         let is_id = self.account.as_deref().is_none_or(|id| AccountId::parse(id).is_some());
         self.require(is_id, "account", "use the id that `cresset account list` shows")?;
-        self.require(
-            self.url.is_none() || self.account.is_some(),
-            "account",
-            "missing; a webhook is for one constituent",
-        )
+        let lacks_account = self.url.is_some() && self.account.is_none();
+        self.require(!lacks_account, "account", "missing; a webhook is for one constituent")
     }
 
     fn webhook(&self, url: &str) -> Result<Url, ConfigError> {
-        let mail_keys = [
-            ("tls", self.tls.is_some()),
-            ("from", self.from.is_some()),
-            ("to", !self.to.is_empty()),
-            ("user", self.user.is_some()),
-        ];
-        mail_keys.into_iter().try_for_each(|(key, is_set)| self.require(!is_set, key, "applies to mail only"))?;
+        let mail_only = "applies to mail only";
+        self.require(self.tls.is_none(), "tls", mail_only)?;
+        self.require(self.from.is_none(), "from", mail_only)?;
+        self.require(self.to.is_empty(), "to", mail_only)?;
+        self.require(self.user.is_none(), "user", mail_only)?;
         let url = Url::parse(url).map_err(|error| self.error("url", format!("invalid URL: {error}")))?;
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
         self.require(is_protected, "url", "use https; plain http is for loopback only")?;
-        self.require(
-            url.username().is_empty() && url.password().is_none(),
-            "url",
-            "must not contain a user or password",
-        )?;
-        self.require(
-            self.key_file.is_some(),
-            "key_file",
-            format!("missing; generate a signing key with `{KEY_COMMAND}`"),
-        )?;
+        let is_anonymous = url.username().is_empty() && url.password().is_none();
+        self.require(is_anonymous, "url", "must not contain a user or password")?;
+        let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
+        self.require(self.key_file.is_some(), "key_file", missing)?;
         Ok(url)
     }
 

@@ -40,7 +40,7 @@ pub(crate) struct OutboxEntry {
 }
 
 /// A row of a collector's state, or its removal.
-pub(crate) type CollectorStateRow = (String, Option<Vec<u8>>);
+pub(crate) type StateRow = (String, Option<Vec<u8>>);
 
 pub(crate) struct Outbox {
     rows: KeyValueStore,
@@ -71,7 +71,7 @@ impl Outbox {
     }
 
     /// Atomically and durably queues items together with the collector's new state.
-    pub(crate) fn push(&self, items: Vec<OutboxItem>, mut state: Vec<CollectorStateRow>) -> Result<(), ServiceError> {
+    pub(crate) fn push(&self, items: Vec<OutboxItem>, mut state: Vec<StateRow>) -> Result<(), ServiceError> {
         let count = items.len();
         let now = jiff::Timestamp::now().as_nanosecond();
         for (number, item) in items.into_iter().enumerate() {
@@ -79,10 +79,8 @@ impl Outbox {
             // An alert never waits behind the matches of a bulk import.
             let priority = u8::from(!matches!(item, OutboxItem::Alert { .. } | OutboxItem::Overdue { .. }));
             let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
-            state.push(row(
-                format!("{QUEUE}{position}"),
-                &OutboxEntry { position, delivery, item, accepted: Vec::new() },
-            ));
+            let entry = OutboxEntry { position, delivery, item, accepted: Vec::new() };
+            state.push(row(format!("{QUEUE}{}", entry.position), &entry));
         }
         self.rows.apply(state)?;
         if count > 0 {
@@ -129,7 +127,7 @@ impl Outbox {
     }
 }
 
-pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> CollectorStateRow {
+pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> StateRow {
     (name.into(), Some(encode(value)))
 }
 

@@ -14,7 +14,8 @@ use crate::compose::compose;
 use crate::notice::Notice;
 use crate::outbox::{OutboxEntry, OutboxItem, delivery_id};
 use crate::slot::ChannelSlot;
-use crate::transport::{NotifyDeliveryError, Transport};
+use crate::transport::DeliveryError::{Rejected, Unavailable};
+use crate::transport::{DeliveryError, Transport};
 
 pub(crate) struct OutboxSender {
     slot: Arc<ChannelSlot>,
@@ -26,7 +27,7 @@ pub(crate) struct OutboxSender {
 
 impl Connector for OutboxSender {
     async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, connector::ConnectorFailure> {
-        self.send_next(trigger).await.map_err(NotifyDeliveryError::for_runner)
+        self.send_next(trigger).await.map_err(DeliveryError::for_runner)
     }
 }
 
@@ -36,7 +37,7 @@ impl OutboxSender {
     }
 
     /// Sends one entry at a time, so that a new alert can overtake queued entries.
-    async fn send_next(&mut self, trigger: StepTrigger) -> Result<StepProgress, NotifyDeliveryError> {
+    async fn send_next(&mut self, trigger: StepTrigger) -> Result<StepProgress, DeliveryError> {
         let current = self.slot.current();
         let channel = &*current;
         let transport = match self.transport.take() {
@@ -53,7 +54,7 @@ impl OutboxSender {
         if let Some(mut entry) = block_in_place(|| outbox.first())? {
             match deliver(channel, &transport, &mut entry).await {
                 Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
-                Err(NotifyDeliveryError::Rejected(error)) => {
+                Err(Rejected(error)) => {
                     tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
                     block_in_place(|| outbox.defer(&entry))?;
                     channel.handle.set_problem(Some(Problem::new(error)));
@@ -73,13 +74,13 @@ impl OutboxSender {
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
 pub(crate) async fn test(channel: &Channel) -> Result<(), connector::ConnectorFailure> {
     // Send outside the sender task, so that a test does not delay alerts.
-    let outcome = send_test(channel).await.map_err(NotifyDeliveryError::for_runner);
+    let outcome = send_test(channel).await.map_err(DeliveryError::for_runner);
     channel.handle.run_now(std::future::ready(outcome)).await?;
     channel.handle.wake();
     Ok(())
 }
 
-async fn send_test(channel: &Channel) -> Result<(), NotifyDeliveryError> {
+async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
     let transport = block_in_place(|| Transport::open(&channel.config))?;
     let notice = Notice::test(&channel.sources.hub.name(), &channel.config.name);
     let delivery = delivery_id()?;
@@ -90,21 +91,17 @@ async fn send_test(channel: &Channel) -> Result<(), NotifyDeliveryError> {
 }
 
 /// Sends an entry to the recipients that have not yet accepted it.
-async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), NotifyDeliveryError> {
+async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
     let Some(notice) = block_in_place(|| compose(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
     if channel.config.is_outside() {
         let releases = channel.sources.alerts.check_releases();
-        releases.map_err(|reason| {
-            NotifyDeliveryError::Unavailable(format!("the hub cannot release data at the moment: {reason}"))
-        })?;
+        releases.map_err(|reason| Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
     }
-    // A digest cannot be withdrawn, and a wrong marking is the usual reason for an emergency stop.
+    // Hold digests back during an emergency stop. Its usual cause is a wrong marking, and a sent digest cannot be recalled.
     if matches!(entry.item, OutboxItem::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
-        return Err(NotifyDeliveryError::Unavailable(
-            "releases are stopped; `cresset orders` shows who stopped them".to_owned(),
-        ));
+        return Err(Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
     }
     let mut outcome = Ok(());
     for recipient in notice.to.clone().map_or_else(|| transport.recipients(), |own| vec![own]) {
@@ -116,7 +113,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEnt
                 entry.accepted.push(recipient);
                 block_in_place(|| channel.outbox.update(entry).and_then(|()| channel.record_success()))?;
             }
-            Err(failure @ NotifyDeliveryError::Rejected(_)) => outcome = Err(failure),
+            Err(failure @ Rejected(_)) => outcome = Err(failure),
             Err(failure) => {
                 outcome = Err(failure);
                 break;

@@ -14,8 +14,8 @@ use crate::channel::ChannelStatus;
 use crate::conditions::ConditionSource;
 use crate::config::ChannelConfig;
 use crate::sender;
-use crate::slot::{ChannelSlot, SourcesFactory};
-use crate::sources::ChannelSources;
+use crate::slot::ChannelSlot;
+use crate::sources::SourcesFactory;
 use crate::subscription::{SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
 
 /// All channels of a hub.
@@ -38,12 +38,7 @@ impl Notifier {
         let outside = outside
             .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
-        let sources_of: SourcesFactory = {
-            let context = context.clone();
-            Arc::new(move |config: &ChannelConfig| {
-                ChannelSources::new(&context, alerts.clone(), conditions.clone(), config)
-            })
-        };
+        let sources_of = SourcesFactory { context: context.clone(), alerts, conditions };
         let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
         let open = |config: &ChannelConfig| {
             let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));

@@ -9,10 +9,8 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::channel::Channel;
 use crate::config::ChannelConfig;
-use crate::sources::ChannelSources;
+use crate::sources::SourcesFactory;
 use crate::subscription::{SubscribeError, SubscriptionOverride};
-
-pub(crate) type SourcesFactory = Arc<dyn Fn(&ChannelConfig) -> ChannelSources + Send + Sync>;
 
 pub(crate) struct ChannelSlot {
     /// The settings from the configuration file, without overrides.
@@ -31,16 +29,14 @@ impl ChannelSlot {
         rows: KeyValueStore,
         changes: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let stored = changes
-            .get(&configured.name)?
-            .and_then(|bytes| serde_json::from_slice::<SubscriptionOverride>(&bytes).ok());
+        let stored = changes.get(&configured.name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let changed = stored.and_then(|SubscriptionOverride { subscription, change }| {
             let config = configured.subscribed_to(subscription);
             let config = config.inspect_err(|error| tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows"));
             Some((config.ok()?, Some(change)))
         });
         let (config, change) = changed.unwrap_or_else(|| (configured.clone(), None));
-        let sources = sources_of(&config);
+        let sources = sources_of.channel(&config);
         let current = RwLock::new(Arc::new(Channel::open(config, change, sources, rows)?));
         Ok(Self { configured, current, sources_of, changes: Mutex::new(changes) })
     }
@@ -54,12 +50,10 @@ impl ChannelSlot {
         // Serialising strings and numbers cannot fail.
         let row = stored.as_ref().map(|stored| serde_json::to_vec(stored).unwrap_or_default());
         let (config, change) = match stored {
-            Some(SubscriptionOverride { subscription, change }) => {
-                (self.configured.subscribed_to(subscription)?, Some(change))
-            }
+            Some(stored) => (self.configured.subscribed_to(stored.subscription)?, Some(stored.change)),
             None => (self.configured.clone(), None),
         };
-        let sources = (self.sources_of)(&config);
+        let sources = self.sources_of.channel(&config);
         let changes = self.changes.lock();
         let before = self.current();
         let after = before.successor(config, change, sources).map_err(ServiceError::from)?;

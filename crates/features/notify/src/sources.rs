@@ -18,7 +18,9 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::conditions::ConditionSource;
 use crate::config::ChannelConfig;
 
-/// Every method blocks.
+const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise);
+
+/// The services that one channel reads from. Every method blocks.
 pub(crate) struct ChannelSources {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<AccessService>,
@@ -33,49 +35,45 @@ pub(crate) struct ChannelSources {
     alive: Arc<()>,
 }
 
-impl ChannelSources {
-    pub(crate) fn new(
-        context: &GatewayContext,
-        alerts: Arc<AlertService>,
-        conditions: Arc<dyn ConditionSource>,
-        config: &ChannelConfig,
-    ) -> Self {
+#[derive(Clone)]
+pub(crate) struct SourcesFactory {
+    pub(crate) context: GatewayContext,
+    pub(crate) alerts: Arc<AlertService>,
+    pub(crate) conditions: Arc<dyn ConditionSource>,
+}
+
+impl SourcesFactory {
+    pub(crate) fn channel(&self, config: &ChannelConfig) -> ChannelSources {
         let client = match config.is_outside() {
             true => cresset_alerts::AlertAuthor::outside().principal().client,
             false => Client::new(ClientKind::Person),
         };
         let account = AccountId::of_connector(&format!("notify/{}", config.name));
-        Self {
-            hub: context.hub.clone(),
-            access: context.access.clone(),
-            alerts,
-            concerns: ConcernService::new(context),
-            conditions,
+        ChannelSources {
+            hub: self.context.hub.clone(),
+            access: self.context.access.clone(),
+            alerts: self.alerts.clone(),
+            concerns: ConcernService::new(&self.context),
+            conditions: self.conditions.clone(),
             watched: config.watch.clone(),
             terms: config.watch.iter().map(|value| terms(value)).collect(),
             principal: Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None },
             alive: Arc::default(),
         }
     }
+}
 
+impl ChannelSources {
     /// Returns a reader that cannot see TLP:RED.
     pub(crate) fn reader(&self) -> Reader<'_> {
-        self.access.reader(
-            self.principal.clone(),
-            OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise),
-            Arc::downgrade(&self.alive),
-        )
+        self.access.reader(self.principal.clone(), OUTPUT, Arc::downgrade(&self.alive))
     }
 
     /// Use only for [`AlertService`] listings, which omit TLP:RED content. It lets the duty officer learn that a TLP:RED alert arrived.
     pub(crate) fn listing_reader(&self) -> Reader<'_> {
         let mut principal = self.principal.clone();
         principal.client.cleared = principal.client.kind.is_own();
-        self.access.reader(
-            principal,
-            OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise),
-            Arc::downgrade(&self.alive),
-        )
+        self.access.reader(principal, OUTPUT, Arc::downgrade(&self.alive))
     }
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.

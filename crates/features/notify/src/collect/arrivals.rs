@@ -10,10 +10,11 @@ use cresset_interop::alert::{ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE};
 use super::feed::{FeedPage, forget};
 use crate::channel::Channel;
 use crate::config::{ChannelConfig, NotificationTopic};
-use crate::outbox::{CollectorStateRow, OutboxItem, row};
+use crate::outbox::{OutboxItem, StateRow, row};
 
 const POSITION: &str = "position/arrivals";
-/// Key for alerts that policy hid on arrival. They are rechecked, since a rule may wait for confirmations, which the feed omits.
+/// The state key of alerts that policy hid on arrival. They are polled, because a rule may reveal an alert once other hubs have
+/// confirmed it, and the change feed does not report that.
 const HIDDEN: &str = "hidden";
 const HIDDEN_MAX: usize = 200;
 const HIDDEN_AGE_MAX_S: u64 = 3_600;
@@ -27,11 +28,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     }
     let page = FeedPage::read(channel, POSITION)?;
     let of_type = |media_type| page.stored.iter().filter(move |handle| handle.media_type() == Some(media_type));
-    let mut items = Vec::new();
-    let mut state = Vec::new();
-    if wants_alerts {
-        (items, state) = alerts(channel, of_type(ALERT_MEDIA_TYPE))?;
-    }
+    let (mut items, state) = if wants_alerts { alerts(channel, of_type(ALERT_MEDIA_TYPE))? } else { (vec![], vec![]) };
     if config.wants(NotificationTopic::Requests) {
         items.extend(messages(channel, &of_type(MESSAGE_MEDIA_TYPE).collect::<Vec<_>>())?);
     }
@@ -41,7 +38,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
 fn alerts<'a>(
     channel: &Channel,
     stored: impl Iterator<Item = &'a ObjectHandle>,
-) -> Result<(Vec<OutboxItem>, Vec<CollectorStateRow>), ServiceError> {
+) -> Result<(Vec<OutboxItem>, Vec<StateRow>), ServiceError> {
     let now = channel.sources.hub.now().0;
     let before: BTreeMap<String, u64> = channel.outbox.state(HIDDEN)?.unwrap_or_default();
     let waiting = before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);

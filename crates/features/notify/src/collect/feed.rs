@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
-use crate::outbox::{CollectorStateRow, OutboxItem, row};
+use crate::outbox::{OutboxItem, StateRow, row};
 
 const PAGE: usize = 2_048;
 
@@ -52,11 +52,7 @@ impl<'a> FeedPage<'a> {
     }
 
     /// Atomically queues `items` and advances the position past this page. Returns whether the feed has more.
-    pub(super) fn commit(
-        self,
-        items: Vec<OutboxItem>,
-        mut state: Vec<CollectorStateRow>,
-    ) -> Result<bool, ServiceError> {
+    pub(super) fn commit(self, items: Vec<OutboxItem>, mut state: Vec<StateRow>) -> Result<bool, ServiceError> {
         if !items.is_empty() || !state.is_empty() {
             state.extend(self.next.map(|next| row(self.name, &next)));
             self.channel.outbox.push(items, state)?;

@@ -31,9 +31,8 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
         Some(before) => !before.contains(*one),
         None => one.0 >= Some(channel.opened_s),
     });
-    channel
-        .outbox
-        .push(new.map(|(_, id)| OutboxItem::Overdue { id: id.clone() }).collect(), vec![row(OVERDUE, &current)])
+    let items = new.map(|(_, id)| OutboxItem::Overdue { id: id.clone() }).collect();
+    channel.outbox.push(items, vec![row(OVERDUE, &current)])
 }
 
 /// Combines conditions that become due together, so that a network outage causes one mail and not one per peer.

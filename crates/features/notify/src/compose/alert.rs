@@ -32,12 +32,10 @@ pub(super) fn arrived(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -> 
     let id = &entry.id;
     if config.is_outside() {
         notice.say(format!("For details, contact the duty officer of {hub} and quote {id}."));
-    } else if entry.own || entry.cleared || entry.acknowledged.is_some() {
-        notice.say(format!("Read it in the console, or with: cresset alert show {id}"));
     } else {
-        notice.say(format!(
-            "Read it in the console, or with: cresset alert show {id}\nAcknowledge it with: cresset alert ack {id}"
-        ));
+        let is_settled = entry.own || entry.cleared || entry.acknowledged.is_some();
+        let ack = if is_settled { String::new() } else { format!("\nAcknowledge it with: cresset alert ack {id}") };
+        notice.say(format!("Read it in the console, or with: cresset alert show {id}{ack}"));
     }
     notice
 }

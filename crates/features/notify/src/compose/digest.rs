@@ -16,7 +16,7 @@ const FIXES_MAX: usize = 5;
 /// Undelivered digests for contact addresses expire, because some of the thousands of addresses are always invalid.
 const AGE_MAX_S: u64 = 7 * 86_400;
 
-/// Composes a digest with the account's access rights. An object's strictest visible unit is compared with the ceiling.
+/// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by id only.
 pub(super) fn digest(
     config: &ChannelConfig,
     sources: &ChannelSources,

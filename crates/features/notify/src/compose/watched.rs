@@ -9,7 +9,7 @@ use crate::config::{ChannelConfig, NotificationTopic};
 use crate::notice::{Notice, inert};
 use crate::sources::ChannelSources;
 
-/// One notice for several objects. The strictest visible unit of each decides whether it is within the ceiling.
+/// Composes one notice for several objects. An object with a visible part above the channel's TLP ceiling is listed by id only.
 pub(super) fn matches(
     config: &ChannelConfig,
     sources: &ChannelSources,

@@ -49,12 +49,14 @@ struct ChannelRow {
     status: ChannelStatus,
     tone: StatusTone,
     state: &'static str,
-    /// `None` without clearance, because it also counts notices about TLP:RED.
+    /// The number of queued notices. It includes those about TLP:RED, so it is `None` unless the viewer is cleared for TLP:RED.
     backlog: Option<u64>,
     topics: String,
     filter: String,
     changed_by: String,
 }
+
+type Service = State<Arc<Notifier>>;
 
 pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new()
@@ -63,17 +65,12 @@ pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
         .with_state(notifier)
 }
 
-async fn list(State(notifier): State<Arc<Notifier>>, viewer: Viewer) -> PageResult {
+async fn list(State(notifier): Service, viewer: Viewer) -> PageResult {
     let channels = notifier.status().into_iter().map(|status| ChannelRow::new(status, &viewer)).collect();
     render(&ListPage { page: viewer.page(SUBSCRIPTIONS, "Subscriptions"), channels })
 }
 
-async fn show(
-    State(notifier): State<Arc<Notifier>>,
-    viewer: Viewer,
-    Path(name): Path<String>,
-    query: FormFields,
-) -> PageResult {
+async fn show(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, query: FormFields) -> PageResult {
     let done = match query.text("done") {
         "save" => "The subscription is saved, and applies from now on.",
         "reset" => "The subscription of the configuration file applies again.",
@@ -83,12 +80,8 @@ async fn show(
     render(&ChannelPage { done, ..ChannelPage::new(&notifier, &viewer, &name)? })
 }
 
-async fn act(
-    State(notifier): State<Arc<Notifier>>,
-    viewer: Viewer,
-    Path(name): Path<String>,
-    Form { mut fields, .. }: Form,
-) -> PageResult {
+async fn act(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, form: Form) -> PageResult {
+    let mut fields = form.fields;
     viewer.require_operator()?;
     let mut page = ChannelPage::new(&notifier, &viewer, &name)?;
     let action = fields.text("action").to_owned();
@@ -113,7 +106,7 @@ async fn act(
         };
         match viewer.blocking(change).await? {
             Ok(()) => return finish(&name, &action),
-            Err(SubscribeError::Invalid(error)) => fields.reject(error.key(), error.reason()),
+            Err(SubscribeError::Invalid(error)) => fields.reject(error.key, &error.reason),
             Err(SubscribeError::Service(error)) => return Err(error.into()),
         }
     }

@@ -127,12 +127,12 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
     assert!(text(&full).contains("Outage in three countries") && !empty.to_string().contains("Outage"));
     eventually(|| running.notifier.targets().iter().all(|target| target.backlog == 0).then_some(())).await;
 
-    let sources = crate::sources::ChannelSources::new(
-        &hub.context,
-        running.alerts.clone(),
-        running.conditions.clone(),
-        &parse(&csirts.channel("inside", "")).unwrap()[0],
-    );
+    let factory = crate::sources::SourcesFactory {
+        context: hub.context.clone(),
+        alerts: running.alerts.clone(),
+        conditions: running.conditions.clone(),
+    };
+    let sources = factory.channel(&parse(&csirts.channel("inside", "")).unwrap()[0]);
     let uuid = ObjectUuid::parse_hyphenated(&warning.id).unwrap();
     let channels = eventually(|| {
         let shown = tokio::task::block_in_place(|| running.alerts.show(&sources.reader(), &uuid)).unwrap()?;

@@ -15,7 +15,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 /// Error messages must not contain object content or URL paths.
 #[derive(Debug, Error)]
-pub(crate) enum NotifyDeliveryError {
+pub(crate) enum DeliveryError {
     /// The server currently accepts no messages.
     #[error("{0}")]
     Unavailable(String),
@@ -33,7 +33,7 @@ pub(crate) enum NotifyDeliveryError {
     Hub(#[from] ServiceError),
 }
 
-impl Diagnostic for NotifyDeliveryError {
+impl Diagnostic for DeliveryError {
     fn problem(&self) -> Problem {
         match self {
             Self::Outbound(error) => error.problem(),
@@ -43,7 +43,7 @@ impl Diagnostic for NotifyDeliveryError {
     }
 }
 
-impl NotifyDeliveryError {
+impl DeliveryError {
     pub(crate) fn for_runner(self) -> connector::ConnectorFailure {
         let retry_after = if let Self::Throttled(_, pause) = &self { Some(RETRY_AFTER_MAX.min(*pause)) } else { None };
         connector::ConnectorFailure::new(&self).with_retry_after(retry_after)
@@ -56,9 +56,8 @@ mod tests {
 
     #[test]
     fn retry_after_is_passed_on_up_to_five_minutes() {
-        let pause = |seconds| {
-            NotifyDeliveryError::Throttled("busy".into(), Duration::from_secs(seconds)).for_runner().retry_after
-        };
+        let pause =
+            |seconds| DeliveryError::Throttled("busy".into(), Duration::from_secs(seconds)).for_runner().retry_after;
         assert_eq!((pause(7), pause(86_400)), (Some(Duration::from_secs(7)), Some(RETRY_AFTER_MAX)));
     }
 }

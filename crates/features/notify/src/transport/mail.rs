@@ -18,7 +18,8 @@ use lettre::{Address, Message};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use super::failure::NotifyDeliveryError;
+use super::failure::DeliveryError;
+use super::failure::DeliveryError::{Rejected, Unavailable};
 use crate::config::{ChannelConfig, ConfigError, MailRoute, SmtpSecurity};
 use crate::notice::Notice;
 
@@ -60,35 +61,26 @@ impl Mailer {
         recipient: &str,
         delivery: &str,
         notice: &Notice,
-    ) -> Result<(), NotifyDeliveryError> {
+    ) -> Result<(), DeliveryError> {
         let Self { route, egress, .. } = &**self;
         let mut addresses = egress.allow_list.resolve(&route.host, route.port).await?;
         addresses.retain(|address| route.security != SmtpSecurity::None || address.ip().is_loopback());
         let message = self.message(recipient, delivery, notice);
-        let message =
-            message.ok_or_else(|| NotifyDeliveryError::Rejected(format!("cannot compose a mail to {recipient}")))?;
+        let message = message.ok_or_else(|| Rejected(format!("cannot compose a mail to {recipient}")))?;
         let mailer = self.clone();
         let recipient = recipient.to_owned();
         let session = tokio::task::spawn_blocking(move || {
             let mut connection = mailer.connect(&addresses)?;
-            match connection.send(message.envelope(), &message.formatted()) {
-                Ok(_) => {
-                    // The server has accepted the mail, so its reply to QUIT does not matter.
-                    connection.abort();
-                    Ok(())
-                }
-                Err(error) if error.status().is_some() => Err(NotifyDeliveryError::Rejected(format!(
-                    "the mail server rejects mail to {recipient}: {}",
-                    quote(&error)
-                ))),
-                Err(error) => Err(NotifyDeliveryError::Unavailable(format!(
-                    "the connection to the mail server was interrupted: {}",
-                    quote(&error)
-                ))),
-            }
+            connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
+                Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {}", quote(&error))),
+                None => Unavailable(format!("the connection to the mail server was interrupted: {}", quote(&error))),
+            })?;
+            // The server has accepted the mail, so its reply to QUIT does not matter.
+            connection.abort();
+            Ok::<_, DeliveryError>(())
         });
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
-        outcome.map_err(|error| NotifyDeliveryError::Unavailable(error.to_string()))?
+        outcome.map_err(|error| Unavailable(error.to_string()))?
     }
 
     fn message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
@@ -113,10 +105,10 @@ impl Mailer {
     }
 
     /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.
-    fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, NotifyDeliveryError> {
+    fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, DeliveryError> {
         let Self { route, egress, tls, credentials } = self;
         let failed = |step: &str, error: SmtpError| {
-            NotifyDeliveryError::Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
+            Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
         };
         let hello = ClientId::Domain(route.from.email.domain().to_owned());
         let implicit = tls.as_ref().filter(|_| route.security == SmtpSecurity::Tls);

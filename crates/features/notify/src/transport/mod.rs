@@ -11,7 +11,7 @@ use self::webhook::Webhook;
 use crate::config::{ChannelConfig, ConfigError, Destination};
 use crate::notice::Notice;
 
-pub(crate) use failure::NotifyDeliveryError;
+pub(crate) use failure::DeliveryError;
 
 pub(crate) enum Transport {
     Mail(Arc<Mailer>),
@@ -39,12 +39,7 @@ impl Transport {
         }
     }
 
-    pub(crate) async fn send(
-        &self,
-        recipient: &str,
-        delivery: &str,
-        notice: &Notice,
-    ) -> Result<(), NotifyDeliveryError> {
+    pub(crate) async fn send(&self, recipient: &str, delivery: &str, notice: &Notice) -> Result<(), DeliveryError> {
         match self {
             Self::Mail(mailer) => mailer.send(recipient, delivery, notice).await,
             Self::Webhook(webhook) => webhook.send(delivery, notice).await,

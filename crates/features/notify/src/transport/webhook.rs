@@ -10,7 +10,8 @@ use data_encoding::{BASE64, BASE64_NOPAD};
 use serde_json::{Value, json};
 use url::Url;
 
-use super::failure::NotifyDeliveryError;
+use super::failure::DeliveryError;
+use super::failure::DeliveryError::{Rejected, Throttled, Unavailable};
 use crate::config::{ChannelConfig, ConfigError, KEY_COMMAND};
 use crate::notice::Notice;
 
@@ -47,7 +48,7 @@ impl Webhook {
         Ok(Self { remote, path, query: url.query().map(str::to_owned), key })
     }
 
-    pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), NotifyDeliveryError> {
+    pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), DeliveryError> {
         let body = body(notice).to_string();
         let now = jiff::Timestamp::now().as_second();
         let request = self
@@ -63,9 +64,7 @@ impl Webhook {
             Ok(response) => (response.status, retry_after(&response.headers)),
             // Do not quote the redirect target, which usually contains the secret path.
             Err(OutboundError::Redirect(_)) => {
-                return Err(NotifyDeliveryError::Unavailable(
-                    "the webhook redirects; put its real address in `url`".to_owned(),
-                ));
+                return Err(Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
             }
             Err(error) => return Err(error.into()),
         };
@@ -75,14 +74,12 @@ impl Webhook {
             StatusCode::BAD_REQUEST
             | StatusCode::FORBIDDEN
             | StatusCode::PAYLOAD_TOO_LARGE
-            | StatusCode::UNPROCESSABLE_ENTITY => {
-                Err(NotifyDeliveryError::Rejected(format!("the webhook rejects a message with {status}")))
-            }
+            | StatusCode::UNPROCESSABLE_ENTITY => Err(Rejected(format!("the webhook rejects a message with {status}"))),
             _ => {
                 let reason = format!("the webhook responds with {status}");
                 Err(match pause {
-                    Some(pause) => NotifyDeliveryError::Throttled(reason, pause),
-                    None => NotifyDeliveryError::Unavailable(reason),
+                    Some(pause) => Throttled(reason, pause),
+                    None => Unavailable(reason),
                 })
             }
         }
