@@ -34,7 +34,7 @@ impl ReportAudience {
     /// Whether a report for this audience may use a unit. A shared report also requires that every hub received the object.
     pub(crate) fn admits(self, label: &ReportMarking, now: u64) -> bool {
         let highest = if self.is_shared { Tlp::Green } else { Tlp::AmberStrict };
-        // An entry's date and neighbours could reveal an anonymous origin.
+        // A report for other hubs omits anonymous data, because its date and the entries around it could reveal who shared it.
         let is_withheld = label.is_excluded || (self.is_shared && label.is_anonymous);
         !is_withheld && label.tlp_at(now) <= self.ceiling.min(highest)
     }
@@ -45,11 +45,7 @@ impl ReportMarking {
         Self {
             tlp: marking.tlp,
             pap: marking.pap,
-            is_limited: marking.groups.is_some()
-                || marking.releasable_to.is_some()
-                || marking.releasable_to_hubs.is_some()
-                || !marking.not_releasable_to.is_empty()
-                || !marking.not_releasable_to_hubs.is_empty(),
+            is_limited: cresset_alerts::is_limited(marking),
             is_anonymous: marking.strip_attribution,
             is_excluded: marking.held.is_some() || marking.identifier_role > Some(IdentifierRole::Attacker),
             embargo_ends: marking.not_before.map_or(0, |end| end.0),

@@ -69,10 +69,11 @@ impl Bursts {
             let Some(weeks_ago) = last_day.checked_sub(count.day).map(|days| days as usize / 7) else { continue };
             let source = countries.get(count.hub).map(|country| (BurstDimension::Source, country));
             let sectors = count.sectors.iter().map(|sector| (BurstDimension::Sector, sector));
-            for series in source.into_iter().chain([(BurstDimension::Format, count.format)]) {
-                add(all.entry(series).or_default(), weeks_ago, count.objects);
+            for series in source.into_iter().chain([(BurstDimension::Format, count.format)]).chain(sectors) {
+                if let Some(sum) = all.entry(series).or_default().get_mut(weeks_ago) {
+                    *sum += count.objects;
+                }
             }
-            sectors.for_each(|series| add(all.entry(series).or_default(), weeks_ago, count.objects));
         }
         let oldest = |weekly: &[u64; WEEKS]| weekly.iter().rposition(|objects| *objects > 0).unwrap_or(0);
         let history_weeks = all.values().map(oldest).max().unwrap_or(0);
@@ -119,12 +120,6 @@ impl Burst {
             BurstDimension::Source => format!("From {}", self.name),
             BurstDimension::Format => format!("{} objects", self.name),
         }
-    }
-}
-
-fn add(weekly: &mut [u64; WEEKS], weeks_ago: usize, objects: u64) {
-    if let Some(sum) = weekly.get_mut(weeks_ago) {
-        *sum += objects;
     }
 }
 

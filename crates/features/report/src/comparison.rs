@@ -26,7 +26,7 @@ const CANDIDATES_MAX: usize = 500;
 /// More countries first, then more objects; then a hash, so that the order is total.
 type Rank = (Reverse<usize>, Reverse<usize>, u64);
 
-/// A set of objects (by index in the snapshot), and the keys shared by exactly this set.
+/// Objects (by index in the snapshot), and the keys of the values or topics that all of them mention, and no other object does.
 struct CorrelationCandidate {
     objects: Vec<u32>,
     keys: Vec<ActivityTermKey>,
@@ -91,8 +91,9 @@ impl<'a> PeriodCorrelation<'a> {
         is_exploited: impl Fn(&str) -> bool,
     ) -> Self {
         let places = counted.arrived(&period.span);
-        let (mut topics, mut values, mut exploited) =
-            <(CandidateRanking, CandidateRanking, CandidateRanking)>::default();
+        let mut topics = CandidateRanking::default();
+        let mut values = CandidateRanking::default();
+        let mut exploited = CandidateRanking::default();
         for postings in counted.postings.by_key() {
             let objects = &counted.holders(postings, &places, period.audience, opener.now);
             let Some(key) = postings.first().filter(|_| !objects.is_empty()).map(|it| it.term.key()) else { continue };
@@ -136,12 +137,10 @@ impl<'a> PeriodCorrelation<'a> {
         let guard = self.opener.context.publisher.benign.guard();
         self.values.section(LISTED_MAX, |candidate| {
             let Some(CountedObject { fact, .. }) = self.objects(candidate).next() else { return Ok(None) };
-            let Some(AudienceFilteredObject { view, schema, .. }) = self.opener.open(&fact.uuid)? else {
-                return Ok(None);
-            };
+            let Some(opened) = self.opener.open(&fact.uuid)? else { return Ok(None) };
             let keys = candidate.keys.iter().collect::<HashSet<_>>();
             let mut found = BTreeMap::new();
-            for indicator in indicators(schema, &view) {
+            for indicator in indicators(opened.schema, &opened.view) {
                 let common = ActivityTermKey::of_indicator(&indicator).filter(|(key, _)| keys.contains(key));
                 let common = common.filter(|(_, value)| guard.check(value).is_none());
                 found.extend(common.map(|(key, value)| (value.clone(), key)));
@@ -189,11 +188,9 @@ impl<'a> PeriodCorrelation<'a> {
         examples: &[AudienceFilteredObject<'_>],
         used: &mut ReportInputTracker,
     ) -> Occurrences {
+        let countries = countries_of(self.opener, self.counted, &candidate.objects);
         Occurrences {
-            countries: countries_of(self.opener, self.counted, &candidate.objects)
-                .into_iter()
-                .map(str::to_owned)
-                .collect(),
+            countries: countries.into_iter().map(str::to_owned).collect(),
             objects: self.period.of_term(key).figure(candidate.objects.len() as u64),
             examples: examples.iter().map(|opened| used.name(opened)).collect(),
         }

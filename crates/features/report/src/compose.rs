@@ -70,11 +70,8 @@ pub(crate) fn compose(
 
     let classes = counted.classes_on(first_day..last_day + 1);
     let lacking = classes.filter(|(_, class, _)| class.lacks_terms && class.seen(Some(audience), now).is_some());
-    let lacking = lacking.map(|(day, ..)| day).max().map(|day| {
-        format!(
-            "There were too many values to compare, so some values from {} or earlier were left out.",
-            text::date(day)
-        )
+    let lacking = lacking.map(|(day, ..)| day).max().map(text::date).map(|day| {
+        format!("There were too many values to compare, so some values from {day} or earlier were left out.")
     });
     let outdated = catalogue.warning(UnixSeconds(now)).filter(|_| catalogue.is_loaded()).map(text::sentence);
     let mut daily: BTreeMap<u64, u64> = (first_day..=last_day).map(|day| (day, 0)).collect();
@@ -121,11 +118,8 @@ impl PeriodCounts<'_> {
         let sum = |is_now: bool| -> u64 {
             self.counts.iter().filter(|count| (count.day >= self.first_day) == is_now).map(&value).sum()
         };
-        CountRow {
-            name: name.to_owned(),
-            figure: selection.figure(sum(true)),
-            before: self.compares.then(|| sum(false)),
-        }
+        let before = self.compares.then(|| sum(false));
+        CountRow { name: name.to_owned(), figure: selection.figure(sum(true)), before }
     }
 
     /// Counts objects per key, in descending order.
@@ -170,13 +164,8 @@ fn warnings(
         let day = text::date(entry.stored / DAY_S);
         let object = if title.trim().is_empty() { object } else { CitedObject { title: clean(&title), ..object } };
         let cleaned = |names: Vec<String>| names.iter().map(|name| clean(name)).collect();
-        section.entries.push(ReportedAlert {
-            object,
-            severity,
-            day,
-            countries: cleaned(countries),
-            sectors: cleaned(sectors),
-        });
+        let alert = ReportedAlert { object, severity, day, countries: cleaned(countries), sectors: cleaned(sectors) };
+        section.entries.push(alert);
     }
     Ok(section)
 }
@@ -197,7 +186,7 @@ fn withdrawals(
             continue;
         }
         let class = opener.context.withdrawals.class_of(&fact.uuid)?;
-        // Other withdrawal classes require destroying the content, and withdrawn content must not be resent to other hubs.
+        // Show a title only after a withdrawal for error (other withdrawn content must be destroyed), and never to other hubs.
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
         let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
         let country = opener.countries.get(fact.source.hub).map(str::to_owned);

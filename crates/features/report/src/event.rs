@@ -87,8 +87,7 @@ impl Report {
         section("Sources", self.sources.iter().map(row).collect(), "None.");
         let withdrawals =
             self.withdrawals.iter().map(|it| format!("{}, {}: {}", it.day, it.object.source(), it.object.uuid));
-        let rest = (self.withdrawn.count as usize).saturating_sub(self.withdrawals.len());
-        section("Withdrawals", with_rest(withdrawals, rest), "None.");
+        section("Withdrawals", with_rest(withdrawals, self.unlisted_withdrawals()), "None.");
         let scope = "This report draws only on objects that every hub was given.".to_owned();
         section("About this report", [scope].into_iter().chain(self.notes.iter().cloned()).collect(), "");
         out
@@ -115,12 +114,6 @@ fn spread(spread: &Occurrences) -> String {
 
 /// Escapes Markdown, so that untrusted text cannot create links, images or markup.
 fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if "\\`*_[]<>|#~&".contains(character) {
-            escaped.push('\\');
-        }
-        escaped.push(character);
-    }
-    escaped
+    let backslash = |character: char| "\\`*_[]<>|#~&".contains(character).then_some('\\');
+    text.chars().flat_map(|character| backslash(character).into_iter().chain([character])).collect()
 }

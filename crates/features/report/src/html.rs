@@ -94,10 +94,6 @@ impl ReportSections {
             Severity::Low => "idle",
         }
     }
-
-    fn unlisted_withdrawals(&self) -> usize {
-        (self.report.withdrawn.count as usize).saturating_sub(self.report.withdrawals.len())
-    }
 }
 
 impl StandaloneReport<'_> {

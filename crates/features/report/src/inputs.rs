@@ -80,25 +80,14 @@ impl<'a> ReportObjectReader<'a> {
             title: title.unwrap_or_else(|| UNTITLED.to_owned()),
             country: self.countries.get(origin).map(str::to_owned),
         };
-        Ok(Some(AudienceFilteredObject {
-            view,
-            schema,
-            named,
-            input: (!handle.is_withdrawn).then(|| handle.as_input()),
-        }))
+        let input = (!handle.is_withdrawn).then(|| handle.as_input());
+        Ok(Some(AudienceFilteredObject { view, schema, named, input }))
     }
 }
 
 impl ReportInputTracker {
     pub(crate) fn new(tlp: Tlp, now: u64) -> Self {
-        Self {
-            tlp,
-            pap: Pap::Clear,
-            inputs: DerivationInputs::default(),
-            conditions: BTreeSet::new(),
-            destroy_by: None,
-            now,
-        }
+        Self { tlp, pap: Pap::Clear, inputs: Default::default(), conditions: BTreeSet::new(), destroy_by: None, now }
     }
 
     /// Raises the report's labels to at least `tlp` and `pap`.

@@ -1,7 +1,7 @@
 //! Counts of what was shared, bursts and the situation report.
 //!
-//! [`activity`] keeps statistics about each recent object, per kind of viewer. A [`Report`] aggregates them for an [`ReportAudience`],
-//! and opens only the objects that it cites. Each count in a report has a [`ActivitySelection`] that lists the counted objects.
+//! [`activity`] keeps statistics on each recent object, per kind of viewer. A [`Report`] aggregates them for a [`ReportAudience`],
+//! and opens only the objects that it cites. Each count in a report has an [`ActivitySelection`] that lists the counted objects.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

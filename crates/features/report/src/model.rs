@@ -180,20 +180,20 @@ impl Report {
         format!("National cyber hub of {}", text::country(&self.country))
     }
 
+    pub(crate) fn unlisted_withdrawals(&self) -> usize {
+        (self.withdrawn.count as usize).saturating_sub(self.withdrawals.len())
+    }
+
     /// Summarises the report in a few sentences.
     pub fn summary(&self) -> Vec<String> {
         let objects = self.objects.figure.count;
-        let countries = self.sources.len();
+        let sources = text::counted(self.sources.len(), "source");
         let change = self.objects.before.filter(|before| *before > 0).map_or_else(String::new, |before| {
             format!(" ({} on the {} before)", text::change(objects, before), text::counted(self.days, "day"))
         });
         let mut sentences = vec![match objects {
             0 => "No object that this report may draw on arrived in the period.".to_owned(),
-            _ => format!(
-                "{} came from {}{change}.",
-                text::counted(objects, "object"),
-                text::counted(countries, "source")
-            ),
+            _ => format!("{} came from {sources}{change}.", text::counted(objects, "object")),
         }];
         sentences.push(match self.warnings.entries.first() {
             None => "No warning that this report may draw on is open.".to_owned(),

@@ -72,18 +72,12 @@ impl ReportRequest {
         // Readers rely on the report's label, so raise it to any TLP label stated in the assessment.
         let label = cresset_interop::signs::in_text(&assessment).tlp.map_or(label, |stated| label.max(stated));
         if label > ceiling {
-            return Err(ServiceError::usage(format!(
-                "the assessment is {label}, but the report may be {ceiling} at most"
-            ))
-            .hint("raise the ceiling, or write an assessment for this audience"));
+            let problem = format!("the assessment is {label}, but the report may be {ceiling} at most");
+            let hint = "raise the ceiling, or write an assessment for this audience";
+            return Err(ServiceError::usage(problem).hint(hint));
         }
-        Ok(ValidatedReportRequest {
-            first_day,
-            last_day,
-            audience: ReportAudience { ceiling, is_shared: self.shared },
-            assessment,
-            label,
-        })
+        let audience = ReportAudience { ceiling, is_shared: self.shared };
+        Ok(ValidatedReportRequest { first_day, last_day, audience, assessment, label })
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{control, pages};
 
 type Service = State<Arc<ReportService>>;
 type ExtractedQuery<T> = Result<Query<T>, QueryRejection>;
-type ReportHttpResult = Result<Response, HttpError>;
+type Reply = Result<Response, HttpError>;
 
 #[derive(Deserialize)]
 struct Paging {
@@ -77,12 +77,7 @@ fn router() -> OpenApiRouter<Arc<ReportService>> {
 #[utoipa::path(method(get, post), path = "/report", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
 )]
-async fn as_json(
-    State(reports): Service,
-    caller: Caller,
-    query: ExtractedQuery<ReportRequest>,
-    body: Body,
-) -> ReportHttpResult {
+async fn as_json(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>, body: Body) -> Reply {
     Ok(Json(report(&reports, &caller, query, body).await?).into_response())
 }
 
@@ -90,12 +85,7 @@ async fn as_json(
 #[utoipa::path(method(get, post), path = "/report.html", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "A self-contained HTML file.", body = String, content_type = "text/html"))
 )]
-async fn as_html(
-    State(reports): Service,
-    caller: Caller,
-    query: ExtractedQuery<ReportRequest>,
-    body: Body,
-) -> ReportHttpResult {
+async fn as_html(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>, body: Body) -> Reply {
     Ok(Html(report(&reports, &caller, query, body).await?.html()?).into_response())
 }
 
@@ -111,7 +101,7 @@ async fn objects(
     caller: Caller,
     RawQuery(query): RawQuery,
     paging: ExtractedQuery<Paging>,
-) -> ReportHttpResult {
+) -> Reply {
     let selection = ActivitySelection::parse(&query.unwrap_or_default())?;
     let page = asked(paging)?.page;
     Ok(Json(reports.objects(caller.principal(), selection, page, COUNT_WAIT).await?).into_response())

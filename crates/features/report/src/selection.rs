@@ -48,17 +48,14 @@ pub struct ActivitySelection {
 
 impl Default for ActivitySelection {
     fn default() -> Self {
-        let (countries, sectors, formats) = Default::default();
-        let is_withdrawn = false;
-        let has_indicators = false;
         Self {
             span: 0..u64::MAX,
-            is_withdrawn,
-            has_indicators,
+            is_withdrawn: false,
+            has_indicators: false,
             audience: None,
-            countries,
-            sectors,
-            formats,
+            countries: Vec::new(),
+            sectors: Vec::new(),
+            formats: Vec::new(),
             term: None,
         }
     }

@@ -6,12 +6,11 @@ use std::time::Duration;
 use cresset_alerts::AlertService;
 use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal, Reader};
+use cresset_hub::access::{Principal, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_policy::ExportSurface;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries};
+use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries, OUTPUT};
 use crate::compose::compose;
 use crate::inputs::ReportObjectReader;
 use crate::listing::ReportObjectPage;
@@ -107,14 +106,7 @@ impl ReportService {
         let waiting = Arc::downgrade(&request);
         let read = move || {
             let _permit = permit;
-            work(
-                &reports,
-                reports
-                    .context
-                    .access
-                    .reader(principal, OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None), waiting)
-                    .without_red(),
-            )
+            work(&reports, reports.context.access.reader(principal, OUTPUT, waiting).without_red())
         };
         tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }

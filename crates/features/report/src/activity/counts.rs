@@ -10,7 +10,7 @@ use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::fact::{DAY_S, ObjectStats};
+use super::fact::{DAY_S, ObjectStats, VisibleTotals};
 use super::indicators::Participation;
 use super::postings::{Posting, Postings};
 use super::term::hash;
@@ -110,23 +110,16 @@ impl ActivitySnapshot {
 
     /// Returns the daily counts before `end_day`, restricted to what `audience` may see, if given.
     pub(crate) fn daily(&self, audience: Option<ReportAudience>, end_day: u64, now: u64) -> Vec<DailyCount> {
-        let mut days = BTreeMap::<_, (u64, u64)>::new();
+        let mut days = BTreeMap::new();
         for (day, class, objects) in self.classes_on(0..end_day) {
-            let Some(seen) = class.seen(audience, now) else { continue };
-            let sums = days.entry((day, class.source.hub, class.format, seen.tlp, seen.pap, seen.sectors)).or_default();
-            *sums = (sums.0 + objects, sums.1 + objects * u64::from(seen.indicators));
+            let Some(VisibleTotals { tlp, pap, sectors, indicators }) = class.seen(audience, now) else { continue };
+            let hub = class.source.hub;
+            let empty = DailyCount { day, hub, format: class.format, tlp, pap, sectors, objects: 0, indicators: 0 };
+            let count = days.entry((day, hub, class.format, tlp, pap, sectors)).or_insert(empty);
+            count.objects += objects;
+            count.indicators += objects * u64::from(indicators);
         }
-        let days = days.into_iter().map(|((day, hub, format, tlp, pap, sectors), (objects, indicators))| DailyCount {
-            day,
-            hub,
-            format,
-            tlp,
-            pap,
-            sectors,
-            objects,
-            indicators,
-        });
-        days.collect()
+        days.into_values().collect()
     }
 
     /// Returns (day, class, object count) for the live objects that arrived within `days`.
@@ -139,7 +132,7 @@ impl ActivitySnapshot {
         class_of(&self.live, &self.classes, object)
     }
 
-    /// Returns the distinct object indices in `places` whose posting is visible to `audience`, in ascending order.
+    /// Returns the sorted indices of the objects within `places` that mention the term of `postings` where `audience` may see it.
     pub(crate) fn holders(
         &self,
         postings: &[Posting],

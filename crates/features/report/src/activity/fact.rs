@@ -90,7 +90,7 @@ pub(super) enum SharingDelay {
 }
 
 impl ObjectStats {
-    /// Returns `None` for an object that only refers to another object.
+    /// Computes an object's statistics. Returns `None` if it only refers to another object, as an early warning does to its alert.
     pub(super) fn of(
         authorised: &AuthorisedView,
         time: UnixSeconds,
@@ -106,9 +106,7 @@ impl ObjectStats {
         let marking = units.of_kind(UnitKind::Container).next()?.marking.clone();
         let alert = (media_type == ALERT_MEDIA_TYPE).then(|| formats.rebuild(view).ok()).flatten();
         let alert: Option<Alert> = alert.and_then(|document| serde_json::from_slice(&document).ok());
-        let is_reference =
-            handle.is_reference() || alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning);
-        if is_reference {
+        if handle.is_reference() || alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
             return None;
         }
         let mut parts = Vec::new();
@@ -118,12 +116,8 @@ impl ObjectStats {
         for unit in units.iter() {
             let Some((number, part)) = part_of(&mut parts, &unit.marking) else { continue };
             part.sectors.add_unit(schema, &unit);
-            terms.extend(
-                topics(schema, &unit)
-                    .iter()
-                    .filter_map(ActivityTermKey::of_topic)
-                    .map(|key| ObjectTerm::new(key, number)),
-            );
+            let named = topics(schema, &unit);
+            terms.extend(named.iter().filter_map(ActivityTermKey::of_topic).map(|key| ObjectTerm::new(key, number)));
             is_report |=
                 unit.kind == UnitKind::Tag && texts(schema, &unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG);
         }
@@ -168,7 +162,7 @@ impl ObjectStats {
         Some(fact)
     }
 
-    /// A key that is equal for objects which filters and reports treat alike, apart from their times and terms.
+    /// A grouping key. Objects with the same hub, format, labels and totals pass the same filters, so one check covers them all.
     pub(super) fn class(&self) -> impl Ord {
         (self.source.hub, self.format, self.tlp, self.went_to_all, self.lacks_terms, &*self.parts)
     }

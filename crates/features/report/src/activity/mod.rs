@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, ExportSurface};
@@ -26,8 +25,10 @@ use parking_lot::Mutex;
 pub(crate) use counts::CountedObject;
 pub use counts::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 pub use fact::DAY_S;
-use tally::{ActivityTally, TallySources};
+use tally::ActivityTally;
 
+/// The output type of counts and reports.
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None);
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
 /// Older snapshots are not shown, because they would wrongly suggest that nothing has happened.
@@ -45,8 +46,7 @@ const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
 
 /// The tallies of all viewers.
 pub struct ActivityTracker {
-    sources: TallySources,
-    accounts: Arc<Accounts>,
+    context: GatewayContext,
     /// Viewers with their last use time, least recently used first.
     viewers: Mutex<Vec<(Arc<ViewerTally>, Instant)>>,
     /// Counting stops when this is dropped.
@@ -65,12 +65,7 @@ struct ViewerTally {
 impl ActivityTracker {
     /// Creates the service. Counting starts on first use.
     pub fn new(context: &GatewayContext) -> Self {
-        Self {
-            sources: TallySources::new(context),
-            accounts: context.accounts.clone(),
-            viewers: Mutex::default(),
-            alive: Arc::new(()),
-        }
+        Self { context: context.clone(), viewers: Mutex::default(), alive: Arc::new(()) }
     }
 
     /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
@@ -119,7 +114,7 @@ impl ActivityTracker {
     /// Keeps a tally ready for every personal account, so that the first console page has data. Runs until dropped.
     pub async fn prepare_for_people(&self) {
         loop {
-            let accounts = self.accounts.snapshot();
+            let accounts = self.context.accounts.snapshot();
             for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
                 if self.viewers.lock().len() < VIEWERS_MAX {
                     self.viewer(person.principal());
@@ -168,8 +163,8 @@ impl ActivityTracker {
     /// Once started, the update continues even if this future is dropped.
     async fn update(&self, viewer: Arc<ViewerTally>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
-        self.read(viewer.clone(), move |reader, sources| {
-            let counted = tally.update(reader, sources)?.map(Arc::new);
+        self.read(viewer.clone(), move |reader, context| {
+            let counted = tally.update(reader, context)?.map(Arc::new);
             let mut latest = viewer.latest.lock();
             let counted = counted.or_else(|| latest.take().map(|(unchanged, _)| unchanged));
             *latest = counted.map(|counted| (counted, Instant::now()));
@@ -181,21 +176,12 @@ impl ActivityTracker {
     async fn read<T: Send + 'static>(
         &self,
         viewer: Arc<ViewerTally>,
-        work: impl FnOnce(&Reader<'_>, &TallySources) -> Result<T, ServiceError> + Send + 'static,
+        work: impl FnOnce(&Reader<'_>, &GatewayContext) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let sources = self.sources.clone();
+        let context = self.context.clone();
         let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
-        let read = move || {
-            work(
-                &sources.access.reader(
-                    principal,
-                    OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None),
-                    alive,
-                ),
-                &sources,
-            )
-        };
+        let read = move || work(&context.access.reader(principal, OUTPUT, alive), &context);
         tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }
 }

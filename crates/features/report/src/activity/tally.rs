@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccessService, ObjectHandle, ReadCheckpoint, ReadGrant, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Publisher;
-use cresset_hub::sightings::SightingService;
-use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
@@ -24,22 +21,13 @@ const VALUES_MAX: usize = 2 << 20;
 /// Maximum number of terms in a tally (128 MB). The oldest are dropped, because sampling would miss most overlaps between hubs.
 const TERMS_MAX: usize = 16 << 20;
 
-#[derive(Clone)]
-pub(super) struct TallySources {
-    pub(super) access: Arc<AccessService>,
-    hub: HubInfo,
-    sightings: Arc<SightingService>,
-    publisher: Arc<Publisher>,
-    withdrawals: Arc<Withdrawals>,
-}
-
 #[derive(Default)]
 pub(super) struct ActivityTally {
     /// Shared with finished snapshots.
     facts: BTreeMap<ObjectUuid, Arc<ObjectStats>>,
     /// Interned, because a million objects have only a few hundred sources.
     sources: HashSet<Arc<ObjectAttribution>>,
-    /// Objects that the local mirror of their log does not cover yet. They are reread until it does.
+    /// Objects that may or may not have gone to all hubs, as our copy of their hub's log lags behind. Every update rereads them.
     unsettled: BTreeSet<ObjectUuid>,
     /// One in 2^`sampling` values is kept.
     sampling: u32,
@@ -51,25 +39,18 @@ pub(super) struct ActivityTally {
 
 struct TallyUpdate<'a> {
     reader: &'a Reader<'a>,
-    sources: &'a TallySources,
+    context: &'a GatewayContext,
     since: UnixSeconds,
     /// Whether the roster may have changed.
     has_new_basis: bool,
 }
 
-impl TallySources {
-    pub(super) fn new(context: &GatewayContext) -> Self {
-        let GatewayContext { access, hub, sightings, publisher, withdrawals, .. } = context.clone();
-        Self { access, hub, sightings, publisher, withdrawals }
+fn withdrawn_at(context: &GatewayContext, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, ServiceError> {
+    if !handle.is_withdrawn {
+        return Ok(None);
     }
-
-    fn withdrawn(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, ServiceError> {
-        if !handle.is_withdrawn {
-            return Ok(None);
-        }
-        let case = self.withdrawals.cases_of(&handle.object.uuid)?.pop();
-        Ok(Some(case.map_or(handle.stored, |case| case.since.max(handle.stored))))
-    }
+    let case = context.withdrawals.cases_of(&handle.object.uuid)?.pop();
+    Ok(Some(case.map_or(handle.stored, |case| case.since.max(handle.stored))))
 }
 
 impl ActivityTally {
@@ -77,20 +58,20 @@ impl ActivityTally {
     pub(super) fn update(
         &mut self,
         reader: &Reader<'_>,
-        sources: &TallySources,
+        context: &GatewayContext,
     ) -> Result<Option<ActivitySnapshot>, ServiceError> {
         // Take the state, so that a failure forces a full reread.
         let (earlier, summed_on) = self.state.take().unzip();
         let (checkpoint, changed) = reader.changed_since(earlier.as_ref())?;
-        let now = sources.hub.now();
+        let now = context.hub.now();
         let today = now.0 / DAY_S;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * DAY_S);
         let has_new_basis = !earlier.is_some_and(|earlier| earlier.has_basis_of(&checkpoint));
-        let round = TallyUpdate { reader, sources, since, has_new_basis };
+        let round = TallyUpdate { reader, context, since, has_new_basis };
         let mut is_changed = summed_on != Some(today) || changed.is_none();
         let mut changed = match changed {
             Some(changed) => changed,
-            None => changed_since(&sources.access, since)?.into_iter().chain(self.facts.keys().copied()).collect(),
+            None => changed_since(&context.access, since)?.into_iter().chain(self.facts.keys().copied()).collect(),
         };
         changed.append(&mut self.unsettled);
         for uuid in changed {
@@ -112,13 +93,13 @@ impl ActivityTally {
 
     /// Rereads one object and returns whether the tally changed.
     fn read(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
-        let TallyUpdate { reader, sources, .. } = round;
+        let TallyUpdate { reader, context, .. } = round;
         let known = self.facts.remove(&uuid);
         let counted = known.is_some();
         self.values -= known.as_ref().map_or(0, |fact| fact.values.len());
         self.terms -= known.as_ref().map_or(0, |fact| fact.terms.len());
         let Some((handle, grant, time)) = visible(reader, &uuid)? else { return Ok(counted) };
-        let withdrawn = sources.withdrawn(&handle)?;
+        let withdrawn = withdrawn_at(context, &handle)?;
         if withdrawn.unwrap_or(time) < round.since {
             return Ok(counted);
         }
@@ -127,8 +108,8 @@ impl ActivityTally {
             Some(unchanged) => unchanged.clone(),
             None => {
                 let Some(view) = reader.open_superseded(&handle)? else { return Ok(counted) };
-                let guard = sources.publisher.benign.guard();
-                let formats = sources.access.formats();
+                let guard = context.publisher.benign.guard();
+                let formats = context.access.formats();
                 let lists = guard.warning_lists();
                 let Some(mut fact) = ObjectStats::of(&view, time, formats, lists, self.sampling) else {
                     return Ok(counted);
@@ -140,7 +121,7 @@ impl ActivityTally {
         };
         fact.withdrawn = withdrawn;
         if !handle.is_withdrawn {
-            fact.set_sightings(&sources.sightings.visible(reader, &handle)?, &handle.origin, &sources.hub.id());
+            fact.set_sightings(&context.sightings.visible(reader, &handle)?, &handle.origin, &context.hub.id());
         }
         if fact.went_to_all.is_none() || round.has_new_basis {
             fact.went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };

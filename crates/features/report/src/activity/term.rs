@@ -87,31 +87,17 @@ impl ObjectTerm {
     }
 }
 
-/// Groups `pairs` by key and calls `visit` with each key's sorted, distinct numbers. `pairs` is called once per pass.
-fn group<I: Iterator<Item = (ActivityTermKey, u32)>>(
-    pairs: impl Fn() -> I,
-    mut visit: impl FnMut(ActivityTermKey, &[u32]),
-) {
+/// Returns the keys that are paired with more than one distinct number. `pairs` is called once per pass.
+pub(super) fn repeated<I: Iterator<Item = (ActivityTermKey, u32)>>(pairs: impl Fn() -> I) -> HashSet<ActivityTermKey> {
+    let mut keys = HashSet::new();
     let mut sorted = Vec::new();
-    let mut numbers = Vec::new();
     for pass in 0..PASSES {
         sorted.clear();
         sorted.extend(pairs().filter(|(key, _)| key.0 % PASSES == pass));
         sorted.sort_unstable();
         sorted.dedup();
-        for equal in sorted.chunk_by(|one, other| one.0 == other.0) {
-            let Some((key, _)) = equal.first() else { continue };
-            numbers.clear();
-            numbers.extend(equal.iter().map(|(_, number)| *number));
-            visit(*key, &numbers);
-        }
+        keys.extend(sorted.chunk_by(|one, other| one.0 == other.0).filter_map(|equal| Some(equal.get(1)?.0)));
     }
-}
-
-/// Returns the keys that are paired with more than one distinct number.
-pub(super) fn repeated<I: Iterator<Item = (ActivityTermKey, u32)>>(pairs: impl Fn() -> I) -> HashSet<ActivityTermKey> {
-    let mut keys = HashSet::new();
-    group(pairs, |key, numbers| keys.extend((numbers.len() > 1).then_some(key)));
     keys
 }
 

@@ -108,7 +108,6 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
         "timestamp": peer.hub.now().0.to_string(), "Attribute": [domain("common"), domain("three")],
     }});
     peer.publisher.publish(None, event.to_string().into_bytes(), Default::default()).await.unwrap();
-    let sources = TallySources::new(&peer);
     let alive = Arc::new(());
     let mut tally = ActivityTally::default();
     let reader = peer.access.reader(
@@ -117,10 +116,10 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
         Arc::downgrade(&alive),
     );
     let counted = tokio::task::block_in_place(|| {
-        tally.update(&reader, &sources).unwrap();
+        tally.update(&reader, &peer).unwrap();
         tally.shed_terms(2);
         bench.hub.hub.pass(DAY_S);
-        tally.update(&reader.refreshed(), &sources).unwrap().unwrap()
+        tally.update(&reader.refreshed(), &peer).unwrap().unwrap()
     });
     let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.fact));
     let keys: Vec<Vec<_>> = facts.iter().map(|fact| fact.keys(None, 0).collect()).collect();

@@ -42,6 +42,7 @@ pub trait ReportPlanner: Send + Sync {
     fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError>;
 }
 
+type Service = State<Arc<ReportService>>;
 type Planner = Extension<Arc<dyn ReportPlanner>>;
 
 #[derive(Template)]
@@ -61,24 +62,14 @@ pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
     Router::new().route("/report", get(show).post(act)).with_state(reports)
 }
 
-async fn show(
-    State(reports): State<Arc<ReportService>>,
-    planner: Option<Planner>,
-    viewer: Viewer,
-    query: FormFields,
-) -> PageResult {
+async fn show(State(reports): Service, planner: Option<Planner>, viewer: Viewer, query: FormFields) -> PageResult {
     // Accept only these parameters, so that a crafted link cannot prefill the assessment.
     let form =
         ["days", "until", "audience"].into_iter().fold(FormFields::default(), |form, it| form.with(it, query.text(it)));
     draw(&reports, planner.is_some(), &viewer, form).await
 }
 
-async fn act(
-    State(reports): State<Arc<ReportService>>,
-    planner: Option<Planner>,
-    viewer: Viewer,
-    submitted: Form,
-) -> PageResult {
+async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, submitted: Form) -> PageResult {
     let mut form = submitted.fields;
     let can_release = planner.is_some();
     let mut request = request(&mut form);
@@ -106,11 +97,7 @@ async fn act(
 }
 
 /// Makes the plan that a person then reads and confirms, as for any release.
-async fn share(
-    Extension(planner): Planner,
-    viewer: &Viewer,
-    report: Report,
-) -> Result<Result<String, ServiceError>, PageError> {
+async fn share(planner: Planner, viewer: &Viewer, report: Report) -> Result<Result<String, ServiceError>, PageError> {
     let document = report.event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
     viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
 }
@@ -140,12 +127,10 @@ async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, 
 }
 
 fn request(form: &mut FormFields) -> ReportRequest {
-    let default = ReportRequest::default();
+    let days = form.parse("days", |days| days.parse().map_err(|_| "Choose an option from the list."));
     let audience = form.optional("audience");
     ReportRequest {
-        days: form
-            .parse("days", |days| days.parse().map_err(|_| "Choose an option from the list."))
-            .unwrap_or(default.days),
+        days: days.unwrap_or(ReportRequest::default().days),
         until: form.optional("until"),
         shared: audience.as_deref() == Some(HUBS),
         max_tlp: audience.filter(|audience| audience != HUBS),

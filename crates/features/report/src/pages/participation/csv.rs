@@ -20,19 +20,10 @@ pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counte
         let tiers = [row.tier, figures.suggested_tier()];
         let tiers = tiers.map(|tier| if row.contributor.is_none() { tier.to_string() } else { String::new() });
         let names = [&row.country, &row.domain, row.contributor.as_deref().unwrap_or_default(), counted];
-        let counts = [
-            figures.objects,
-            figures.values,
-            figures.first_reported,
-            figures.active_weeks() as u64,
-            figures.with_context,
-            figures.sighted,
-            figures.withdrawn,
-            figures.indicators,
-            figures.listed,
-        ];
+        let volume = [figures.objects, figures.values, figures.first_reported, figures.active_weeks() as u64];
+        let quality = [figures.with_context, figures.sighted, figures.withdrawn, figures.indicators, figures.listed];
         let cells = (names.map(quote).into_iter().chain(tiers))
-            .chain(counts.map(|count| count.to_string()))
+            .chain(volume.iter().chain(&quality).map(u64::to_string))
             .chain([list(&figures.formats), list(&figures.sectors), list(&figures.labels)])
             .chain([figures.to_release, figures.to_warning].into_iter().flat_map(speed))
             .chain([figures.contributors, figures.consumers].map(|count| count.to_string()));
