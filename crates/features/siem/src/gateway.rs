@@ -45,12 +45,10 @@ impl GatewayData for SiemGateway {
     fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
         let mut recipients = Vec::new();
         for (config, _) in &self.entries {
-            if StreamLedger::new(&self.context.storage, &config.name)
-                .entry(object)?
-                .is_some_and(|entry| entry.slots > 0)
-            {
-                recipients
-                    .push(SubjectDataRecipient { name: format!("SIEM {}", config.name), how: "pushed".to_owned() });
+            let ledger = StreamLedger::new(&self.context.storage, &config.name);
+            if ledger.entry(object)?.is_some_and(|entry| entry.slots > 0) {
+                let name = format!("SIEM {}", config.name);
+                recipients.push(SubjectDataRecipient { name, how: "pushed".to_owned() });
             }
         }
         Ok(recipients)

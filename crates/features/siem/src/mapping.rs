@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// The types that match a string as a whole. `text` matches its words, so one indicator would match every name that shares a label.
+/// The field types that match a whole string. `text` matches single words, so an indicator would also match unrelated domains.
 const EXACT: &[&str] = &["keyword", "wildcard", "constant_keyword"];
 /// The fields that rules query, with the types that work.
 const FIELDS: [(&str, &[&str]); 12] = [

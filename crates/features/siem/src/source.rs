@@ -24,7 +24,7 @@ const DAY_S: u64 = 86_400;
 const REFRESH_DAYS: u64 = 7;
 /// Documents of version 0.2 lack `event.module`. They are refreshed by the first daily sweep, not all at once during the upgrade.
 const UPGRADE_REFRESH_S: u64 = 3_600;
-/// The scores that a withdrawn object contributed to are not tracked, so the daily sweep recomputes all scores.
+/// Withdrawing an object can lower the scores of others. Which ones is not tracked, so the daily sweep recomputes all scores.
 const RESCORE_S: u64 = DAY_S / 2;
 
 /// Selects indicators as the block lists do.
@@ -51,7 +51,7 @@ pub(crate) struct ObjectSyncPlan {
     pub(crate) related: BTreeSet<ObjectUuid>,
 }
 
-/// A value of a view, whether or not it is sent.
+/// An indicator value that the account may see, including one that is not sent because of its label, score or expiry.
 struct ViewValue {
     /// The position of its indicator.
     indicator: usize,
@@ -59,7 +59,7 @@ struct ViewValue {
 }
 
 impl ObjectSyncPlan {
-    /// For an object that is gone or hidden.
+    /// Plans to withdraw all records of an object that was removed, or that the account may no longer see.
     pub(crate) fn withdrawal(object: ObjectUuid, before: &ObjectDeliveryState) -> Self {
         let records: Vec<_> =
             before.occupied().into_iter().map(|slot| SiemRecord { object, slot, content: None }).collect();
@@ -100,7 +100,7 @@ impl IndicatorSelector<'_> {
         Ok(plan)
     }
 
-    /// Leaves each value that the target has in its slot, puts new ones into free slots, and empties the rest.
+    /// Plans the records to send. Delivered values keep their slot (record number), new ones fill free slots, others are emptied.
     fn plan(
         &self,
         authorised: &AuthorisedView,
@@ -192,7 +192,7 @@ impl IndicatorSelector<'_> {
         Ok(wanted.filter_map(|(at, value)| Some((at, held.get_mut(&value.content.identity())?.pop()?))).collect())
     }
 
-    /// Returns the values that a placement refers to, or none if that version was erased or its view has changed.
+    /// Rereads the values of the version that was last delivered. Empty if it was erased, or if policy now shows other parts of it.
     fn earlier_values(&self, object: &ObjectUuid, placement: &SlotPlacement) -> Result<Vec<ViewValue>, StoreError> {
         for handle in self.reader.versions(object)?.iter().filter(|it| it.object.version.0 == placement.version) {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };

@@ -75,10 +75,8 @@ impl SharedStatus {
         let account = config.account.clone();
         let destination = config.destination();
         let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
-        Self {
-            handle: ConnectorHandle::new(hub, "siem", &config.name, ConnectorDirection::Push, schedule),
-            own: Arc::new(own.into()),
-        }
+        let handle = ConnectorHandle::new(hub, "siem", &config.name, ConnectorDirection::Push, schedule);
+        Self { handle, own: Arc::new(own.into()) }
     }
 
     pub(crate) fn get(&self) -> StreamStatus {

@@ -169,7 +169,7 @@ impl SiemStream {
         Ok(ConnectedSink { sink, id, checked: now })
     }
 
-    /// `None` without a usable account: then nothing is visible.
+    /// Resolves the stream's account. Returns `None` if it is unknown or disabled, and all indicators are then withdrawn.
     fn principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
         let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
         let account = pin.resolve(&self.context.accounts.snapshot(), &self.config.account).ok()?;
@@ -186,13 +186,8 @@ impl SiemStream {
     ) -> Result<SiemBatch, StoreError> {
         let GatewayContext { access, hub, sightings, .. } = &self.context;
         let request = Arc::new(());
-        let reader = principal.map(|principal| {
-            access.reader(
-                principal,
-                OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None),
-                Arc::downgrade(&request),
-            )
-        });
+        let output = OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None);
+        let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
         let change = self.sweep.observe(reader.as_ref())?;
         let mut batch = SiemBatch::default();
         if change == ChangeExtent::Nothing && objects.is_empty() {
@@ -247,9 +242,8 @@ impl SiemStream {
             for (before, after) in entries.values() {
                 progress.count(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
             }
-            block_in_place(|| {
-                self.ledger.write(progress, entries.into_iter().map(|(object, (_, after))| (object, after)))
-            })?;
+            let delivered = entries.into_iter().map(|(object, (_, after))| (object, after));
+            block_in_place(|| self.ledger.write(progress, delivered))?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! Schedules comparisons that the change feed does not trigger. Single objects are compared after a sighting or at a set time. A
-//! full pass runs daily, after a change of policy, roster, guard or account, when an embargo ends, and if the index was deleted.
+//! full pass runs daily, after a change of policy, roster, benign list or account, when an embargo ends, and if the index is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(crate) struct SweepScheduler {
     requested: BTreeMap<ObjectUuid, bool>,
     /// The requested objects that are being delivered.
     taken: BTreeMap<ObjectUuid, bool>,
-    /// The objects that last had a value with a false-positive or expiry report.
+    /// The objects that, at the last check, contained a value reported as a false positive or as expired.
     disputed: BTreeSet<ObjectUuid>,
 }
 
@@ -93,7 +93,7 @@ impl SweepScheduler {
         Ok(change)
     }
 
-    /// Adding or removing a report on a value affects every object that contains the value.
+    /// Requests every object with a value that is, or was until now, reported as a false positive or as expired.
     pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
         if change == ChangeExtent::Objects {

@@ -47,11 +47,8 @@ impl Syslog {
         let address = url.as_ref().and_then(|url| Some((url.host_str()?, url.port().unwrap_or(DEFAULT_PORT))));
         let (host, port) = address.ok_or(SiemError::Setting("`url` must be like tls://syslog.example:6514"))?;
         let endpoint = TlsEndpoint::new(host, port, &config.egress())?;
-        Ok(Self {
-            endpoint,
-            format: config.format.unwrap_or_default(),
-            hostname: hostname.unwrap_or_else(|| "-".to_owned()),
-        })
+        let hostname = hostname.unwrap_or_else(|| "-".to_owned());
+        Ok(Self { endpoint, format: config.format.unwrap_or_default(), hostname })
     }
 
     /// Checks that the server accepts this client.
