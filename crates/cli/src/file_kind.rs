@@ -53,7 +53,7 @@ impl FileKind {
             Approval,
             Suspension,
             RosterSignature,
-            WelcomeBundle,
+            Welcome,
             ConsortiumId,
             Text,
         ]

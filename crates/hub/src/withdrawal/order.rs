@@ -66,7 +66,7 @@ pub struct LocalWithdrawalOutcome {
 
 impl Withdrawals {
     /// Runs `work` with withdrawals locked out, so that its log entries about a live object precede any withdrawal of that object.
-    pub fn between_orders<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub fn with_withdrawals_paused<T>(&self, work: impl FnOnce() -> T) -> T {
         let _ordering = self.ordering.write();
         work()
     }

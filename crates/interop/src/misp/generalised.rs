@@ -75,7 +75,7 @@ impl<'u> GeneralisedValues<'u> {
     }
 
     /// Adjusts a field next to a generalised value. Returns `None` for an empty `Tag` list, which the new tag replaces.
-    fn said_of<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
+    fn adjusted_token<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
         let Some((PathStep::Key(field), element)) = path.split_last() else { return Some(token) };
         match field.as_str() {
             "type" if self.elements.contains(element) => Some(ANONYMISED),

@@ -73,7 +73,7 @@ pub struct MarkingClass {
     #[n(17)]
     pub releasable_to_hubs: Option<BTreeSet<HubId>>,
     /// What detectors found in its values.
-    #[cbor(n(18), skip_if = "Findings::is_empty")]
+    #[cbor(n(18), skip_if = "DetectorFindings::is_empty")]
     pub findings: DetectorFindings,
 }
 

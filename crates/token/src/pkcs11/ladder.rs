@@ -41,7 +41,7 @@ impl Token {
         result
     }
 
-    fn climb<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
+    fn run_with_recovery<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
         if let Some(retry_after) = self.backoff().remaining(Instant::now()) {
             return Err(KeyStoreError::Unavailable { retry_after });
         }

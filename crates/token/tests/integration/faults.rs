@@ -151,7 +151,6 @@ mod softtoken {
         let store = isolated(&module.token("hub"));
         crate::support::suite(&store);
         crate::support::signs_concurrently(&store);
-        crate::support::print_rates(&store);
     }
 
     #[test]
