@@ -31,7 +31,7 @@ pub const STREAMS_PER_HUB_MAX: usize = 2;
 /// Pieces in memory for one stream: two are read while the third is sent.
 const READ_AHEAD: usize = 3;
 
-/// A piece to send, or how its stream ends.
+/// `Continue` with the next bytes to send, or `Break` with the stream's final frame or error.
 type PieceOrEnd = ControlFlow<Result<Frame, FrameError>, Bytes>;
 
 /// The part of an attachment that is read and sent in one step.
@@ -84,9 +84,6 @@ impl AttachmentStream {
 
 impl NetworkHandle {
     /// Opens a stream to the origin of attachments.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the stream cannot be opened.
     pub async fn fetch_attachments(&self, hub: HubId) -> Result<AttachmentStream, RequestError> {
         self.open(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
     }

@@ -37,17 +37,11 @@ where
     type Request = Req;
     type Response = Resp;
 
-    async fn read_request<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Req>
-    where
-        T: AsyncRead + Unpin + Send,
-    {
+    async fn read_request<T: AsyncRead + Unpin + Send>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Req> {
         read(io, self.request_bytes_max).await
     }
 
-    async fn read_response<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Resp>
-    where
-        T: AsyncRead + Unpin + Send,
-    {
+    async fn read_response<T: AsyncRead + Unpin + Send>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Resp> {
         read(io, self.response_bytes_max).await
     }
 
@@ -77,10 +71,7 @@ where
     codec::decode(&bytes, bytes_max).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-async fn write<T>(io: &mut T, bytes: Vec<u8>, bytes_max: usize) -> io::Result<()>
-where
-    T: AsyncWrite + Unpin + Send,
-{
+async fn write<T: AsyncWrite + Unpin + Send>(io: &mut T, bytes: Vec<u8>, bytes_max: usize) -> io::Result<()> {
     if bytes.len() > bytes_max {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the message is larger than its limit"));
     }

@@ -32,12 +32,11 @@ pub(crate) enum Frame {
 
 /// Reads one frame of at most [`FRAME_BYTES_MAX`] payload bytes; the limit is checked before allocating.
 pub(crate) async fn read<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, FrameError> {
-    tokio::time::timeout(FRAME_TIMEOUT, read_now(stream)).await.map_err(|_| FrameError::Stalled)?
-}
-
-async fn read_now<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, FrameError> {
-    let (kind, length) = read_head(stream).await?;
-    read_payload(stream, kind, length).await
+    let reading = async {
+        let (kind, length) = read_head(stream).await?;
+        read_payload(stream, kind, length).await
+    };
+    tokio::time::timeout(FRAME_TIMEOUT, reading).await.map_err(|_| FrameError::Stalled)?
 }
 
 /// The kind of a frame and the length of its payload.
@@ -82,16 +81,11 @@ where
 }
 
 pub(crate) async fn write<W: AsyncWrite + Unpin>(stream: &mut W, frame: &Frame) -> Result<(), FrameError> {
-    let refusal;
-    let (kind, payload) = match frame {
-        Frame::End => (KIND_END, &[][..]),
-        Frame::Data(payload) => (KIND_DATA, payload.as_slice()),
-        Frame::Refused(reason) => {
-            refusal = codec::encode(reason);
-            (KIND_REFUSED, refusal.as_slice())
-        }
-    };
-    put_payload(stream, kind, payload).await?;
+    match frame {
+        Frame::End => put_payload(stream, KIND_END, &[]).await?,
+        Frame::Data(payload) => put_payload(stream, KIND_DATA, payload).await?,
+        Frame::Refused(reason) => put_payload(stream, KIND_REFUSED, &codec::encode(reason)).await?,
+    }
     flush(stream).await
 }
 

@@ -32,12 +32,6 @@ enum Gate {
     Shut,
 }
 
-impl Gate {
-    fn of(session: &AuthenticatedPeer) -> Self {
-        if session.limited { Self::Shut } else { Self::Open }
-    }
-}
-
 impl<B> FullSessionsOnly<B> {
     pub(crate) fn new(inner: B, sessions: CompletedHellos, membership: MembershipReader) -> Self {
         Self { inner, sessions, membership, connections: BTreeMap::new() }
@@ -58,25 +52,23 @@ impl<B> FullSessionsOnly<B> {
         let session = self.sessions.take(route).filter(|session| peer_id(&session.key) == peer);
         let session = session.filter(|session| session.stands(&self.membership.borrow()));
         let session = session.ok_or_else(|| ConnectionDenied::new(OutdatedHelloError))?;
-        let gate = Gate::of(&session);
+        let gate = if session.limited { Gate::Shut } else { Gate::Open };
         self.connections.insert((peer, connection), session);
         Ok(gate)
     }
 
     fn is_shut(&self, peer: PeerId, connection: ConnectionId) -> bool {
-        self.session(peer, connection).is_some_and(|session| Gate::of(session) == Gate::Shut)
+        self.session(peer, connection).is_some_and(|session| session.limited)
     }
 
     /// Counts the peer's limited connections other than `except`.
     fn other_limited_connections(&self, peer: PeerId, except: ConnectionId) -> usize {
-        let shut = |session: &AuthenticatedPeer| Gate::of(session) == Gate::Shut;
-        self.connections.iter().filter(|((p, c), session)| *p == peer && *c != except && shut(session)).count()
+        self.connections.iter().filter(|((p, c), session)| *p == peer && *c != except && session.limited).count()
     }
 
     fn open_connection(&self, peer: PeerId) -> Option<ConnectionId> {
-        let open = |session: &AuthenticatedPeer| Gate::of(session) == Gate::Open;
-        let mut open = self.connections.iter().filter(|((p, _), session)| *p == peer && open(session));
-        open.next().map(|((_, connection), _)| *connection)
+        let open = self.connections.iter().find(|((p, _), session)| *p == peer && !session.limited);
+        open.map(|((_, connection), _)| *connection)
     }
 
     fn forget(&mut self, connection: ConnectionId) {
@@ -192,14 +184,13 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
                     let handler = NotifyHandler::One(connection);
                     Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: Either::Left(event) })
                 }
-                Poll::Ready(other) => Poll::Ready(other.map_in(Either::Left)),
-                Poll::Pending => Poll::Pending,
+                other => other.map(|event| event.map_in(Either::Left)),
             };
         }
     }
 }
 
-/// The hello would have another result under the current roster.
+/// The roster changed during the handshake in a way that affects this peer, so it must reconnect.
 #[derive(Debug, thiserror::Error)]
 #[error("the roster changed during the hello")]
 struct OutdatedHelloError;

@@ -45,7 +45,7 @@ pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkE
         .heartbeat_interval(Duration::from_secs(1))
         .heartbeat_initial_delay(Duration::from_millis(100))
         .build()
-        .map_err(|error| NetworkError::Gossip(error.to_string()))?;
+        .map_err(gossip_error)?;
     let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).map_err(gossip_error)?;
     let topic = topic(consortium);
     gossip.with_peer_score(scores(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;

@@ -35,11 +35,11 @@ const ENVELOPES_TIMEOUT: Duration = Duration::from_secs(120);
 /// A cheaply cloneable handle to the network task. Requests fail with [`RequestError::Stopped`] once the task has ended.
 #[derive(Clone)]
 pub struct NetworkHandle {
-    commands: mpsc::Sender<Command>,
+    pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) control: Control,
     pub(crate) peers: Peers,
     pub(crate) rate_limits: Arc<RateLimits>,
-    handshaker: Option<Arc<Handshaker>>,
+    pub(crate) handshaker: Option<Arc<Handshaker>>,
 }
 
 /// A command for the swarm task. A dropped reply channel means that it has stopped.
@@ -53,26 +53,11 @@ pub(crate) enum Command {
 }
 
 impl NetworkHandle {
-    pub(crate) fn new(
-        commands: mpsc::Sender<Command>,
-        control: Control,
-        peers: Peers,
-        rate_limits: Arc<RateLimits>,
-        handshaker: Arc<Handshaker>,
-    ) -> Self {
-        Self { commands, control, peers, rate_limits, handshaker: Some(handshaker) }
-    }
-
     /// A handle without a network, for a process that talks to no hub.
     pub fn stopped() -> Self {
         let control = libp2p_stream::Behaviour::new().new_control();
-        Self {
-            commands: mpsc::channel(1).0,
-            control,
-            peers: Peers::default(),
-            rate_limits: Arc::default(),
-            handshaker: None,
-        }
+        let (commands, _) = mpsc::channel(1);
+        Self { commands, control, peers: Peers::default(), rate_limits: Arc::default(), handshaker: None }
     }
 
     /// Uses a new certificate or keys for future connections. Existing connections are unaffected.
@@ -100,9 +85,6 @@ impl NetworkHandle {
     }
 
     /// Addresses that this node listens on.
-    ///
-    /// # Errors
-    /// [`RequestError::Stopped`].
     pub async fn listen_addresses(&self) -> Result<Vec<Multiaddr>, RequestError> {
         self.ask(|reply| Command::ListenAddresses { reply }).await
     }
@@ -119,9 +101,6 @@ impl NetworkHandle {
     }
 
     /// Reports a gossip message's validation result. Unreported messages are dropped within seconds.
-    ///
-    /// # Errors
-    /// [`RequestError::Stopped`].
     pub async fn report_validation(
         &self,
         id: MessageId,
@@ -132,17 +111,11 @@ impl NetworkHandle {
     }
 
     /// Ends every session with a hub; it is dialled again unless the roster changed.
-    ///
-    /// # Errors
-    /// [`RequestError::Stopped`].
     pub async fn disconnect(&self, hub: HubId) -> Result<(), RequestError> {
         self.send(Command::Disconnect { hub }).await
     }
 
     /// Compares the peer's heads for a range of logs with this hub's.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails or is rejected.
     pub async fn compare_heads(&self, hub: HubId, stretch: HeadRangeDigest) -> Result<HeadsComparison, RequestError> {
         match self.log(hub, LogRequest::Heads(stretch)).await? {
             LogResponse::Heads(comparison) if comparison.answers(&stretch) => Ok(comparison),
@@ -152,9 +125,6 @@ impl NetworkHandle {
     }
 
     /// Requests signed checkpoint notes of several logs. The peer omits those that it does not have.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails or is rejected.
     pub async fn request_notes(&self, hub: HubId, wanted: Vec<WantedNote>) -> Result<Vec<Head>, RequestError> {
         let logs: Vec<LogId> = wanted.iter().map(|one| one.log).collect();
         match self.log(hub, LogRequest::Notes(wanted)).await? {
@@ -166,9 +136,6 @@ impl NetworkHandle {
     }
 
     /// One leaf with its inclusion proof, if the peer has that tree.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails or is rejected.
     pub async fn request_path(&self, hub: HubId, request: PathRequest) -> Result<LeafPath, RequestError> {
         match self.log(hub, LogRequest::Path(request)).await? {
             LogResponse::Path(path) => Ok(path),
@@ -178,9 +145,6 @@ impl NetworkHandle {
     }
 
     /// Requests the peer's newest checkpoint of a log.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails or is rejected.
     pub async fn request_checkpoint(&self, hub: HubId, log: LogId) -> Result<Head, RequestError> {
         match self.log(hub, LogRequest::Checkpoint(log)).await? {
             LogResponse::Checkpoint(head) => Ok(head),
@@ -190,33 +154,21 @@ impl NetworkHandle {
     }
 
     /// Sends a log protocol request.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails.
     pub async fn log(&self, hub: HubId, request: LogRequest) -> Result<LogResponse, RequestError> {
         self.ask(|reply| Command::Log { hub, request, reply }).await?
     }
 
     /// Sends a roster protocol request. Also works on limited sessions.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails.
     pub async fn roster(&self, hub: HubId, request: RosterRequest) -> Result<RosterResponse, RequestError> {
         self.ask(|reply| Command::Roster { hub, request, reply }).await?
     }
 
     /// Pushes newer roster versions and returns the peer's resulting roster state.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails or is rejected.
     pub async fn push_roster(&self, hub: HubId, rosters: Vec<SignedRoster>) -> Result<PeerRosterState, RequestError> {
         self.push(hub, RosterRequest::Push(rosters)).await
     }
 
     /// Pushes officers' suspensions, [`cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX`] at most.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request fails or is rejected.
     pub async fn push_suspensions(
         &self,
         hub: HubId,
@@ -234,9 +186,6 @@ impl NetworkHandle {
     }
 
     /// Starts fetching packages of log entries. Read them with [`Packages::next`].
-    ///
-    /// # Errors
-    /// [`RequestError`] if the request is invalid or cannot be sent.
     pub async fn fetch_entries(&self, hub: HubId, request: EntriesRequest) -> Result<Packages, RequestError> {
         if !entries_request_is_valid(&request) {
             return Err(RequestError::TooLarge);
@@ -331,7 +280,7 @@ impl NetworkHandle {
         Ok(frame::read_message(&mut stream).await?)
     }
 
-    /// Requests a hub's receipts for views that this hub has withdrawn.
+    /// Asks a hub what it did with its copies of objects that this hub has withdrawn.
     ///
     /// # Errors
     /// [`RequestError`], with [`RequestError::Unsupported`] if the peer's release does not support withdrawals.
@@ -375,23 +324,16 @@ pub struct Packages {
 
 impl Packages {
     /// The next encoded package, unverified; `None` when the peer has sent all.
-    ///
-    /// # Errors
-    /// [`RequestError`] if the stream fails or the peer rejects the request.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, RequestError> {
         if self.ended {
             return Ok(None);
         }
-        match frame::read(&mut self.stream).await? {
+        let frame = frame::read(&mut self.stream).await?;
+        self.ended = !matches!(frame, Frame::Data(_));
+        match frame {
             Frame::Data(package) => Ok(Some(package)),
-            Frame::End => {
-                self.ended = true;
-                Ok(None)
-            }
-            Frame::Refused(refusal) => {
-                self.ended = true;
-                Err(RequestError::Refused(refusal))
-            }
+            Frame::End => Ok(None),
+            Frame::Refused(refusal) => Err(RequestError::Refused(refusal)),
         }
     }
 }

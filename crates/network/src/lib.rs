@@ -32,7 +32,7 @@ mod streams;
 mod swarm_task;
 pub mod transport;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cresset_protocol::ids::HubId;
@@ -117,42 +117,12 @@ impl Network {
     /// # Errors
     /// [`NetworkError`] if the identity is unusable or an address cannot be bound.
     pub fn start(parts: NetworkParts) -> Result<Self, NetworkError> {
-        let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
-        let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
-        let peers = peers::Peers::default();
-        let rate_limits = Arc::new(rate_limit::RateLimits::default());
-        let consortium = parts.membership.borrow().consortium;
-        let built = transport::build(&parts.identity, parts.membership.clone(), parts.clock, parts.verifier)?;
-        let handshaker = built.handshaker.clone();
-        let behaviour = behaviour::Behaviour::new(&consortium, built.sessions.clone(), parts.membership.clone())?;
-        let control = behaviour.full.inner.streams.new_control();
-        let mut task = swarm_task::SwarmTask::new(swarm_task::SwarmParts {
-            built,
-            behaviour,
-            me: parts.identity.hub,
-            membership: parts.membership,
-            server: serve::Server::new(parts.serve),
-            networks: parts.networks,
-            peers: peers.clone(),
-            rate_limits: rate_limits.clone(),
-            commands,
-            events: event_sender,
-            control: control.clone(),
-        });
-        for address in parts.listen {
-            task.listen(address)?;
-        }
-        let handle = NetworkHandle::new(command_sender, control, peers, rate_limits, handshaker);
-        Ok(Self { handle, events, task: tokio::spawn(task.run()) })
+        swarm_task::SwarmTask::spawn(parts)
     }
 }
 
 pub(crate) fn multiaddr(address: SocketAddr) -> Multiaddr {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) => Protocol::Ip4(ip),
-        IpAddr::V6(ip) => Protocol::Ip6(ip),
-    };
-    Multiaddr::empty().with(ip).with(Protocol::Tcp(address.port()))
+    Multiaddr::from(address.ip()).with(Protocol::Tcp(address.port()))
 }
 
 /// An error while starting the network.

@@ -222,7 +222,7 @@ pub struct Delivery {
     pub envelope: Vec<u8>,
 }
 
-/// The response to a delivery. It only empties the sender's outbox; provable receipts are in slot leaves.
+/// The response to a delivery, which lets the sender stop retrying. It proves nothing: signed receipts are in the recipient's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum DeliveryAck {

@@ -402,7 +402,7 @@ async fn other_calls_do_not_wait_for_bulk() {
     });
     let mut blocked = std::pin::pin!(futures::future::join_all(blocked));
     assert!(futures::FutureExt::now_or_never(blocked.as_mut()).is_none());
-    assert_eq!(tokio::time::timeout(PATIENCE, server.call(|_| 7)).await, Ok(Some(7)));
+    assert_eq!(tokio::time::timeout(PATIENCE, server.call(|_| 7)).await, Ok(Ok(7)));
     drop(closed);
-    assert!(blocked.await.iter().all(Option::is_some));
+    assert!(blocked.await.iter().all(Result::is_ok));
 }

@@ -17,10 +17,7 @@ pub fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
     if networks.is_empty() {
         return endpoints.to_vec();
     }
-    let on = |network: &String| {
-        endpoints.iter().filter(|endpoint| endpoint.network == *network).cloned().collect::<Vec<_>>()
-    };
-    networks.iter().flat_map(on).collect()
+    networks.iter().flat_map(|network| endpoints.iter().filter(move |it| it.network == *network)).cloned().collect()
 }
 
 /// Resolves endpoints concurrently, keeping their order and skipping failures.

@@ -81,18 +81,19 @@ impl Server {
         Self { places: self.bulk_places.clone(), ..self.clone() }
     }
 
-    /// Runs one call on a blocking thread, waiting for a free slot. `None` if it panicked.
-    pub(crate) async fn call<T, F>(&self, call: F) -> Option<T>
+    /// Runs one call on a blocking thread, waiting for a free slot. A panic becomes [`RequestRejection::Failed`].
+    pub(crate) async fn call<T, F>(&self, call: F) -> Result<T, RequestRejection>
     where
         T: Send + 'static,
         F: FnOnce(&dyn Serve) -> T + Send + 'static,
     {
-        let place = self.places.clone().acquire_owned().await.ok()?;
+        let place = self.places.clone().acquire_owned().await.map_err(|_| RequestRejection::Failed)?;
         let serve = self.serve.clone();
         let done = tokio::task::spawn_blocking(move || {
             let _place = place;
             call(&*serve)
         });
-        done.await.inspect_err(|_| tracing::error!("answering a peer failed unexpectedly")).ok()
+        let outcome = done.await.inspect_err(|_| tracing::error!("answering a peer failed unexpectedly"));
+        outcome.map_err(|_| RequestRejection::Failed)
     }
 }

@@ -12,7 +12,8 @@ use cresset_protocol::limits::{
 use futures::io::BufWriter;
 use futures::{AsyncWrite, StreamExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
-use libp2p_stream::{Control, IncomingStreams};
+use libp2p_stream::IncomingStreams;
+use minicbor::Encode;
 use tokio::task::JoinSet;
 
 use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL, RECEIPTS_PROTOCOL};
@@ -60,10 +61,6 @@ pub(crate) struct StreamServer {
 }
 
 impl StreamServer {
-    pub(crate) fn register(&self, control: &mut Control) -> Option<IncomingStreams> {
-        control.accept(self.kind.protocol()).ok()
-    }
-
     /// Serves until the swarm is gone; dropping the future ends every stream.
     pub(crate) async fn run(self, mut incoming: IncomingStreams) {
         let mut running: JoinSet<HubId> = JoinSet::new();
@@ -120,8 +117,7 @@ async fn serve_entries(server: &Server, peer: Peer, stream: &mut Stream) -> Resu
     }
     let mut at = request.from;
     while at < request.to {
-        let answer = server.call(move |serve| serve.package(&peer, &request, at)).await;
-        match answer.unwrap_or(Err(RequestRejection::Failed)) {
+        match server.call(move |serve| serve.package(&peer, &request, at)).await.flatten() {
             // A package that does not advance would loop for ever.
             Ok((package, next)) if next > at => {
                 frame::write(stream, &Frame::Data(package)).await?;
@@ -150,8 +146,7 @@ async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Re
     let server = if bytes > BULK_REQUEST_BYTES { server.for_bulk() } else { server.clone() };
     let mut buffered = BufWriter::with_capacity(frame::CHUNK_BYTES, stream);
     while !ranges.is_empty() {
-        let answered = server.call(move |serve| answer_some(serve, &peer, ranges)).await;
-        let Some((answers, rest)) = answered else {
+        let Ok((answers, rest)) = server.call(move |serve| answer_some(serve, &peer, ranges)).await else {
             return finish(&mut buffered, &Frame::Refused(RequestRejection::Failed)).await;
         };
         ranges = rest;
@@ -206,14 +201,8 @@ async fn serve_delivery(server: &Server, peer: Peer, stream: &mut Stream) -> Res
         return refuse(stream, RequestRejection::Invalid).await;
     }
     let envelope = frame::read_bytes(stream, head.envelope_bytes).await?;
-    let delivery = Delivery { head, envelope };
-    match server.call(move |serve| serve.deliver(&peer, delivery)).await.unwrap_or(Err(RequestRejection::Failed)) {
-        Ok(ack) => {
-            frame::write_message(stream, &ack).await?;
-            finish(stream, &Frame::End).await
-        }
-        Err(refusal) => refuse(stream, refusal).await,
-    }
+    let ack = server.call(move |serve| serve.deliver(&peer, Delivery { head, envelope })).await;
+    respond(stream, ack.flatten()).await
 }
 
 pub(crate) fn delivery_is_valid(head: &DeliveryHead) -> bool {
@@ -228,9 +217,15 @@ async fn serve_receipts(server: &Server, peer: Peer, stream: &mut Stream) -> Res
     if request.views.len() > RECEIPTS_PER_REQUEST_MAX {
         return refuse(stream, RequestRejection::Invalid).await;
     }
-    match server.call(move |serve| serve.receipts(&peer, &request)).await.unwrap_or(Err(RequestRejection::Failed)) {
-        Ok(receipts) => {
-            frame::write_message(stream, &receipts).await?;
+    let receipts = server.call(move |serve| serve.receipts(&peer, &request)).await;
+    respond(stream, receipts.flatten()).await
+}
+
+/// Ends the stream with one message, or with the rejection.
+async fn respond(stream: &mut Stream, response: Result<impl Encode<()>, RequestRejection>) -> Result<(), FrameError> {
+    match response {
+        Ok(message) => {
+            frame::write_message(stream, &message).await?;
             finish(stream, &Frame::End).await
         }
         Err(refusal) => refuse(stream, refusal).await,

@@ -7,27 +7,31 @@ use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CONNECTION_AGE_HOURS_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSIONS_PER_MESSAGE_MAX};
+use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
 use futures::StreamExt;
+use libp2p::PeerId;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError};
-use libp2p::request_response::{self, OutboundFailure, OutboundRequestId, ResponseChannel};
+use libp2p::request_response::{Event, Message, OutboundFailure, OutboundRequestId, ResponseChannel};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
-use libp2p::swarm::{self, ConnectionId, DialError, Swarm, SwarmEvent};
-use libp2p::{Multiaddr, PeerId};
+use libp2p::swarm::{self, ConnectionId, Swarm, SwarmEvent};
 use libp2p_stream::Control;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::behaviour::{Behaviour, BehaviourEvent, FullEvent};
 use super::dialer::Dialer;
-use super::handle::{Command, RequestError};
+use super::handle::{Command, NetworkHandle, RequestError};
 use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, RosterResponse};
 use super::peers::{Peer, Peers};
 use super::serve::Server;
 use super::streams::{StreamKind, StreamServer};
-use super::{EVENTS_WAITING_MAX, NetworkError, NetworkEvent, gossip, multiaddr, resolve};
+use super::{
+    COMMANDS_WAITING_MAX, EVENTS_WAITING_MAX, Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr,
+    resolve,
+};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::transport::{AuthenticatedPeer, BuiltTransport, Member, MembershipReader, peer_id};
+use crate::transport::{self, AuthenticatedPeer, Member, MembershipReader, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);
 /// Longer than the maximum connection age, which `on_tick` enforces.
@@ -36,20 +40,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs((CONNECTION_AGE_HOURS_MAX + 1
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Responses being computed at once; further requests are refused as busy.
 const ANSWERS_PENDING_MAX: usize = 256;
-
-pub(crate) struct SwarmParts {
-    pub(crate) built: BuiltTransport,
-    pub(crate) behaviour: Behaviour,
-    pub(crate) me: HubId,
-    pub(crate) membership: MembershipReader,
-    pub(crate) server: Server,
-    pub(crate) networks: Vec<String>,
-    pub(crate) peers: Peers,
-    pub(crate) rate_limits: Arc<RateLimits>,
-    pub(crate) commands: mpsc::Receiver<Command>,
-    pub(crate) events: mpsc::Sender<NetworkEvent>,
-    pub(crate) control: Control,
-}
 
 pub(crate) struct SwarmTask {
     swarm: Swarm<Behaviour>,
@@ -88,21 +78,29 @@ enum OutgoingResponse {
 }
 
 impl SwarmTask {
-    pub(crate) fn new(parts: SwarmParts) -> Self {
+    /// Builds the swarm, binds the listeners and starts the task.
+    pub(crate) fn spawn(parts: NetworkParts) -> Result<Network, NetworkError> {
+        let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
+        let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
+        let peers = Peers::default();
+        let rate_limits = Arc::new(RateLimits::default());
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
         let consortium = parts.membership.borrow().consortium;
-        Self {
-            swarm: Swarm::new(parts.built.transport, parts.behaviour, parts.built.peer, config),
+        let built = transport::build(&parts.identity, parts.membership.clone(), parts.clock, parts.verifier)?;
+        let behaviour = Behaviour::new(&consortium, built.sessions, parts.membership.clone())?;
+        let control = behaviour.full.inner.streams.new_control();
+        let mut task = Self {
+            swarm: Swarm::new(built.transport, behaviour, built.peer, config),
             topic: gossip::topic(&consortium),
             membership: parts.membership,
-            server: parts.server,
+            server: Server::new(parts.serve),
             networks: parts.networks,
-            peers: parts.peers,
-            rate_limits: parts.rate_limits,
-            commands: parts.commands,
-            events: parts.events,
-            control: parts.control,
-            dialer: Dialer::new(parts.me),
+            peers: peers.clone(),
+            rate_limits: rate_limits.clone(),
+            commands,
+            events: event_sender,
+            control: control.clone(),
+            dialer: Dialer::new(parts.identity.hub),
             allowed: BTreeSet::new(),
             connections: BTreeMap::new(),
             dialling: BTreeMap::new(),
@@ -111,10 +109,14 @@ impl SwarmTask {
             roster_requests: HashMap::new(),
             answers: JoinSet::new(),
             resolving: JoinSet::new(),
-        }
+        };
+        parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
+        let handshaker = Some(built.handshaker);
+        let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
+        Ok(Network { handle, events, task: tokio::spawn(task.run()) })
     }
 
-    pub(crate) fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
+    fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
         let listening = self.swarm.listen_on(multiaddr(address));
         listening.map(drop).map_err(|error| {
             // libp2p displays an I/O error as an empty string.
@@ -126,8 +128,8 @@ impl SwarmTask {
         })
     }
 
-    /// Runs until every [`super::NetworkHandle`] is gone.
-    pub(crate) async fn run(mut self) {
+    /// Runs until every [`NetworkHandle`] is gone.
+    async fn run(mut self) {
         // Owned here, so that the stream servers end with the swarm.
         let mut servers = self.start_stream_servers();
         let mut ticks = tokio::time::interval(TICK);
@@ -172,7 +174,7 @@ impl SwarmTask {
                 peers: self.peers.clone(),
                 rate_limits: self.rate_limits.clone(),
             };
-            if let Some(incoming) = server.register(&mut self.control) {
+            if let Ok(incoming) = self.control.accept(kind.protocol()) {
                 servers.spawn(server.run(incoming));
             }
         }
@@ -224,11 +226,7 @@ impl SwarmTask {
     }
 
     /// During a key rotation a hub has two TLS keys; failed dials alternate between them.
-    fn dial_plan(
-        &self,
-        member: &Member,
-        failures: u32,
-    ) -> Option<(PeerId, Vec<cresset_protocol::membership::roster::Endpoint>)> {
+    fn dial_plan(&self, member: &Member, failures: u32) -> Option<(PeerId, Vec<Endpoint>)> {
         let endpoints = resolve::select(&member.endpoints, &self.networks);
         let keys = member.tls_keys.len();
         let key = member.tls_keys.get(failures as usize % keys.max(1))?;
@@ -256,7 +254,9 @@ impl SwarmTask {
 
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
-            SwarmEvent::Behaviour(event) => self.on_behaviour_event(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Gossip(event))) => self.on_gossip(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Log(event))) => self.on_log(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Roster(event)) => self.on_roster(event),
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, .. } => {
                 let dialled = self.dialling.remove(&connection_id);
                 self.on_established(peer_id, connection_id, dialled);
@@ -274,7 +274,7 @@ impl SwarmTask {
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
                 if let Some(hub) = self.dialling.remove(&connection_id) {
-                    log_dial_failure(hub, &error);
+                    tracing::debug!(%hub, %error, "dial failed");
                     self.dialer.failed(&hub, Instant::now());
                 }
             }
@@ -310,8 +310,9 @@ impl SwarmTask {
             }
             return;
         };
-        let peer = peer_of(best.peer, &best.session);
-        self.peers.set_wire_version(hub, best.session.version);
+        let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
+        let peer = Peer { hub, peer: best.peer, limited, roster_version };
+        self.peers.set_wire_version(hub, version);
         self.dialer.connected(&hub);
         if self.peers.insert(peer) != Some(peer) {
             tracing::debug!(%hub, limited = peer.limited, "session established");
@@ -319,32 +320,16 @@ impl SwarmTask {
         }
     }
 
-    fn on_behaviour_event(&mut self, event: BehaviourEvent) {
-        match event {
-            BehaviourEvent::Full(FullEvent::Gossip(event)) => self.on_gossip(event),
-            BehaviourEvent::Full(FullEvent::Log(event)) => self.on_log(event),
-            BehaviourEvent::Roster(event) => self.on_roster(event),
-            _ => {}
-        }
-    }
-
     fn on_gossip(&mut self, event: gossipsub::Event) {
-        let (propagation_source, message_id, message) = match event {
-            gossipsub::Event::Message { propagation_source, message_id, message } => {
-                (propagation_source, message_id, message)
-            }
-            gossipsub::Event::Subscribed { peer_id, .. } => return self.peers.set_listens(peer_id, true),
-            _ => return,
-        };
-        let known = self.peers.by_peer(&propagation_source);
+        if let gossipsub::Event::Subscribed { peer_id, .. } = event {
+            return self.peers.set_listens(peer_id, true);
+        }
+        let gossipsub::Event::Message { propagation_source, message_id, message } = event else { return };
         let id = <[u8; 32]>::try_from(message_id.0.as_slice()).map(MessageId);
-        let admitted = match (known, id) {
-            (Some(peer), Ok(id)) if self.gossip_is_allowed(peer.hub, message.data.len()) => Some((peer.hub, id)),
-            _ => None,
-        };
-        match admitted {
-            Some((from, id)) if self.waiting.len() < EVENTS_WAITING_MAX => {
-                self.waiting.push_back(NetworkEvent::Announcement { id, from, bytes: message.data });
+        let has_room = self.waiting.len() < EVENTS_WAITING_MAX;
+        match (self.peers.by_peer(&propagation_source), id) {
+            (Some(peer), Ok(id)) if self.gossip_is_allowed(peer.hub, message.data.len()) && has_room => {
+                self.waiting.push_back(NetworkEvent::Announcement { id, from: peer.hub, bytes: message.data });
             }
             // Neither forwarded nor penalised: head comparison will catch up.
             _ => self.report(&message_id, &propagation_source, MessageAcceptance::Ignore),
@@ -360,100 +345,59 @@ impl SwarmTask {
         self.swarm.behaviour_mut().full.inner.gossip.report_message_validation_result(id, from, acceptance);
     }
 
-    fn on_log(&mut self, event: request_response::Event<LogRequest, LogResponse>) {
-        match event {
-            request_response::Event::Message { peer, message, .. } => match message {
-                request_response::Message::Request { request, channel, .. } => {
-                    match self.admit(&peer, RateLimitedResource::LogRequests) {
-                        Ok(peer) => {
-                            let server = self.server.clone();
-                            self.answers.spawn(async move {
-                                let answer = server.call(move |serve| serve.log(&peer, request)).await;
-                                OutgoingResponse::Log(
-                                    channel,
-                                    answer.unwrap_or(LogResponse::Refused(RequestRejection::Failed)),
-                                )
-                            });
-                        }
-                        Err(refusal) => self.send_answer(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
-                    }
-                }
-                request_response::Message::Response { request_id, response } => {
-                    settle(&mut self.log_requests, &request_id, Ok(response));
-                }
-            },
-            request_response::Event::OutboundFailure { request_id, error, .. } => {
-                settle(&mut self.log_requests, &request_id, Err(request_error(&error)));
-            }
-            _ => {}
-        }
+    fn on_log(&mut self, event: Event<LogRequest, LogResponse>) {
+        let Some((peer, request, channel)) = dispatch(&mut self.log_requests, event) else { return };
+        let peer = match self.admit(&peer, RateLimitedResource::LogRequests) {
+            Ok(peer) => peer,
+            Err(refusal) => return self.send_answer(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
+        };
+        let server = self.server.clone();
+        self.answers.spawn(async move {
+            let answer = server.call(move |serve| serve.log(&peer, request)).await;
+            OutgoingResponse::Log(channel, answer.unwrap_or_else(LogResponse::Refused))
+        });
     }
 
-    fn on_roster(&mut self, event: request_response::Event<RosterRequest, RosterResponse>) {
-        match event {
-            request_response::Event::Message { peer, message, .. } => match message {
-                request_response::Message::Request { request, channel, .. } => {
-                    let admitted = self.admit(&peer, cost(&request));
-                    let too_many = match &request {
-                        RosterRequest::After(_) | RosterRequest::Policy(_) => false,
-                        RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
-                        RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
-                    };
-                    match admitted {
-                        Ok(peer) if !too_many => {
-                            let server = self.server.clone();
-                            self.answers.spawn(async move {
-                                let answer = server.call(move |serve| serve.roster(&peer, request)).await;
-                                OutgoingResponse::Roster(
-                                    channel,
-                                    answer.unwrap_or(RosterResponse::Refused(RequestRejection::Failed)),
-                                )
-                            });
-                        }
-                        refused => {
-                            let refusal = refused.err().unwrap_or(RequestRejection::Invalid);
-                            self.send_answer(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
-                        }
-                    }
-                }
-                request_response::Message::Response { request_id, response } => {
-                    settle(&mut self.roster_requests, &request_id, Ok(response));
-                }
-            },
-            request_response::Event::OutboundFailure { request_id, error, .. } => {
-                settle(&mut self.roster_requests, &request_id, Err(request_error(&error)));
+    fn on_roster(&mut self, event: Event<RosterRequest, RosterResponse>) {
+        let Some((peer, request, channel)) = dispatch(&mut self.roster_requests, event) else { return };
+        let too_many = match &request {
+            RosterRequest::After(_) | RosterRequest::Policy(_) => false,
+            RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
+            RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
+        };
+        let peer = match self.admit(&peer, cost(&request)) {
+            Ok(peer) if !too_many => peer,
+            refused => {
+                let refusal = refused.err().unwrap_or(RequestRejection::Invalid);
+                return self.send_answer(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
             }
-            _ => {}
-        }
+        };
+        let server = self.server.clone();
+        self.answers.spawn(async move {
+            let answer = server.call(move |serve| serve.roster(&peer, request)).await;
+            OutgoingResponse::Roster(channel, answer.unwrap_or_else(RosterResponse::Refused))
+        });
     }
 
     /// The requesting peer, if it is within the concurrency and rate limits.
     fn admit(&self, peer: &PeerId, on: RateLimitedResource) -> Result<Peer, RequestRejection> {
         let peer = self.peers.by_peer(peer).ok_or(RequestRejection::Busy)?;
-        if self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, on, 1) {
-            Ok(peer)
-        } else {
-            Err(RequestRejection::Busy)
-        }
+        let is_allowed = self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, on, 1);
+        if is_allowed { Ok(peer) } else { Err(RequestRejection::Busy) }
     }
 
     fn send_answer(&mut self, answer: OutgoingResponse) {
+        let behaviour = self.swarm.behaviour_mut();
         // An error only means that the peer has gone or waited too long.
         match answer {
-            OutgoingResponse::Log(channel, response) => {
-                let _ = self.swarm.behaviour_mut().full.inner.log.send_response(channel, response);
-            }
-            OutgoingResponse::Roster(channel, response) => {
-                let _ = self.swarm.behaviour_mut().roster.send_response(channel, response);
-            }
+            OutgoingResponse::Log(channel, response) => drop(behaviour.full.inner.log.send_response(channel, response)),
+            OutgoingResponse::Roster(channel, response) => drop(behaviour.roster.send_response(channel, response)),
         }
     }
 
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Publish { bytes, reply } => {
-                let _ = reply.send(self.publish(bytes));
-            }
+            Command::Publish { bytes, reply } => drop(reply.send(self.publish(bytes))),
             Command::Report { id, from, verdict } => {
                 let acceptance = match verdict {
                     GossipVerdict::Accept => MessageAcceptance::Accept,
@@ -480,10 +424,7 @@ impl SwarmTask {
                 None => drop(reply.send(Err(RequestError::NotConnected))),
             },
             Command::Disconnect { hub } => self.close(|live| live.session.hub == hub),
-            Command::ListenAddresses { reply } => {
-                let addresses: Vec<Multiaddr> = self.swarm.listeners().cloned().collect();
-                let _ = reply.send(addresses);
-            }
+            Command::ListenAddresses { reply } => drop(reply.send(self.swarm.listeners().cloned().collect())),
         }
     }
 
@@ -497,7 +438,7 @@ impl SwarmTask {
     }
 }
 
-/// An empty push only reads this hub's state, so it counts as a cheap request.
+/// The rate limit that a request counts against. Pushing no suspensions only reads this hub's state, so it gets the higher limit.
 fn cost(request: &RosterRequest) -> RateLimitedResource {
     match request {
         RosterRequest::Suspensions(all) if all.is_empty() => RateLimitedResource::LogRequests,
@@ -505,19 +446,22 @@ fn cost(request: &RosterRequest) -> RateLimitedResource {
     }
 }
 
-fn peer_of(peer: PeerId, session: &AuthenticatedPeer) -> Peer {
-    Peer { hub: session.hub, peer, limited: session.limited, roster_version: session.roster_version }
-}
-
-fn settle<T>(
-    pending: &mut HashMap<OutboundRequestId, oneshot::Sender<Result<T, RequestError>>>,
-    id: &OutboundRequestId,
-    outcome: Result<T, RequestError>,
-) {
-    if let Some(reply) = pending.remove(id) {
-        // The caller may have given up.
-        let _ = reply.send(outcome);
-    }
+/// Passes a response or failure to the caller that waits for it. Returns an incoming request, which must be answered.
+fn dispatch<Req, Resp>(
+    pending: &mut HashMap<OutboundRequestId, oneshot::Sender<Result<Resp, RequestError>>>,
+    event: Event<Req, Resp>,
+) -> Option<(PeerId, Req, ResponseChannel<Resp>)> {
+    let (id, outcome) = match event {
+        Event::Message { peer, message, .. } => match message {
+            Message::Request { request, channel, .. } => return Some((peer, request, channel)),
+            Message::Response { request_id, response } => (request_id, Ok(response)),
+        },
+        Event::OutboundFailure { request_id, error, .. } => (request_id, Err(request_error(&error))),
+        _ => return None,
+    };
+    // The caller may have given up.
+    let _ = pending.remove(&id)?.send(outcome);
+    None
 }
 
 fn request_error(failure: &OutboundFailure) -> RequestError {
@@ -526,8 +470,4 @@ fn request_error(failure: &OutboundFailure) -> RequestError {
         OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => RequestError::UnexpectedAnswer,
         _ => RequestError::NotConnected,
     }
-}
-
-fn log_dial_failure(hub: HubId, error: &DialError) {
-    tracing::debug!(%hub, %error, "dial failed");
 }

@@ -24,6 +24,13 @@ use super::membership::MembershipReader;
 use super::tls::{ALPN, Clock, ShownCertificate, TlsConfigs, TlsError};
 use super::verifier::CertificateRefused;
 
+/// A byte stream that TLS can run over.
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
+
+pub(crate) type HandshakeResult<S> = Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>;
+
 /// State shared by all handshakes.
 pub(crate) struct Handshaker {
     presence: RwLock<Arc<LocalCredentials>>,
@@ -86,10 +93,7 @@ impl Handshaker {
     }
 
     /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for `client_hello` and `answer`.
-    pub(crate) async fn dial<S>(&self, stream: S) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send,
-    {
+    pub(crate) async fn dial<S: Socket>(&self, stream: S) -> HandshakeResult<S> {
         // rustls requires a server name. It is neither sent (SNI is off) nor checked.
         let name = ServerName::try_from("hub.invalid").map_err(|_| HandshakeError::Session)?;
         let presence = self.presence();
@@ -98,65 +102,40 @@ impl Handshaker {
     }
 
     /// Reads the ClientHello. Costs no cryptography.
-    pub(crate) async fn client_hello<S>(&self, stream: S) -> Result<StartHandshake<S>, HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send,
-    {
+    pub(crate) async fn client_hello<S: Socket>(&self, stream: S) -> Result<StartHandshake<S>, HandshakeError> {
         Ok(LazyConfigAcceptor::new(Acceptor::default(), stream).await?)
     }
 
     /// Runs the rest of TLS and the hello as the listener.
-    pub(crate) async fn answer<S>(
-        &self,
-        client: StartHandshake<S>,
-    ) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send,
-    {
+    pub(crate) async fn answer<S: Socket>(&self, client: StartHandshake<S>) -> HandshakeResult<S> {
         let presence = self.presence();
         let tls = client.into_stream(presence.configs.server.clone()).await?;
         self.greet(tls.into(), Role::Listener, &presence).await
     }
 
-    async fn greet<S>(
-        &self,
-        mut tls: TlsStream<S>,
-        role: Role,
-        presence: &LocalCredentials,
-    ) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send,
-    {
+    async fn greet<S: Socket>(&self, mut tls: TlsStream<S>, role: Role, own: &LocalCredentials) -> HandshakeResult<S> {
         let (peer, exporter) = session_facts(&tls)?;
         let membership = self.membership.borrow().clone();
-        let (hello, body) = Hello::start(membership, role, exporter, presence.hub, presence.own_key, peer);
-        let peer = match self.exchange(&mut tls, role, hello, &body, presence).await {
-            Ok(peer) => peer,
-            Err(error) => {
-                // Best effort: tell the peer's operator the reason, and ignore write errors.
-                if let HandshakeError::Hello(reason) = &error
-                    && !matches!(reason, HelloError::Refused { .. })
-                {
-                    let _ = write_frame(&mut tls, &reason.refusal()).await;
-                    let _ = tls.close().await;
-                }
-                return Err(error);
-            }
-        };
-        Ok((peer, tls))
+        let (hello, body) = Hello::start(membership, role, exporter, own.hub, own.own_key, peer);
+        let outcome = self.exchange(&mut tls, role, hello, &body, own).await;
+        // Best effort: tell the peer's operator the reason, and ignore write errors.
+        if let Err(HandshakeError::Hello(reason)) = &outcome
+            && !matches!(reason, HelloError::Refused { .. })
+        {
+            let _ = write_frame(&mut tls, &reason.refusal()).await;
+            let _ = tls.close().await;
+        }
+        Ok((outcome?, tls))
     }
 
-    async fn exchange<S>(
+    async fn exchange<S: Socket>(
         &self,
         tls: &mut TlsStream<S>,
         role: Role,
         hello: Hello,
         body: &[u8],
         presence: &LocalCredentials,
-    ) -> Result<AuthenticatedPeer, HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send,
-    {
+    ) -> Result<AuthenticatedPeer, HandshakeError> {
         // Bodies are small enough for any socket buffer, so sending first on both sides cannot deadlock.
         write_frame(tls, body).await?;
         let agreed = hello.on_body(&read_frame(tls).await?, (self.clock)())?;
@@ -268,9 +247,6 @@ pub enum HandshakeError {
 
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
-        match CertificateRefused::in_io_error(&error) {
-            Some(refused) => Self::Certificate(refused),
-            None => Self::Io(error),
-        }
+        CertificateRefused::in_io_error(&error).map_or(Self::Io(error), Self::Certificate)
     }
 }

@@ -133,9 +133,9 @@ pub struct AuthenticatedPeer {
 pub enum RosterRelation {
     /// The same roster.
     Same,
-    /// The peer has an older one.
+    /// The peer's roster is older than ours.
     PeerBehind,
-    /// The peer has a newer one.
+    /// The peer's roster is newer than ours.
     PeerAhead,
     /// One version with two digests: the rosters conflict.
     Disputed,
@@ -166,9 +166,6 @@ impl Hello {
     }
 
     /// Processes the peer's first frame, which is not yet authenticated.
-    ///
-    /// # Errors
-    /// [`HelloError`] for the first check that fails.
     pub fn on_body(self, frame: &[u8], now: UnixSeconds) -> Result<HelloAgreed, HelloError> {
         let membership = &self.session.membership;
         let body: HelloBody = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;

@@ -26,7 +26,6 @@ use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, 
 use cresset_protocol::signing::SignatureVerifier;
 use cresset_token::keystore::{KeyName, KeyStore};
 use futures::io::BufReader;
-use futures_rustls::TlsStream;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::muxing::StreamMuxerBox;
@@ -44,12 +43,10 @@ pub use hello::{
 pub(crate) use idle::IDLE_TIMEOUT;
 pub use membership::{Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id};
 pub use profile::ProfileError;
-pub use revocation::{ListError, RevocationList};
-pub use revocation::{Revocations, Serial};
+pub use revocation::{ListError, RevocationList, Revocations, Serial};
 pub(crate) use sessions::{CompletedHellos, ConnectionRoute};
 pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest};
-pub use verifier::CertificateRefused;
-pub use verifier::{ALL as SIGNATURES, judge_certificate};
+pub use verifier::{ALL as SIGNATURES, CertificateRefused, judge_certificate};
 
 pub use self::AuthenticatedPeer as Authenticated; // former name
 
@@ -97,16 +94,13 @@ pub(crate) fn build(
     Ok(BuiltTransport { transport, peer: peer_id(&own_key), sessions, handshaker })
 }
 
-async fn upgrade<S>(
+async fn upgrade<S: handshake::Socket + 'static>(
     handshaker: Arc<Handshaker>,
     places: connection_limit::HandshakeSlots,
     sessions: CompletedHellos,
     stream: S,
     endpoint: ConnectedPoint,
-) -> Result<(PeerId, StreamMuxerBox), HandshakeError>
-where
-    S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send + 'static,
-{
+) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
     let role = if endpoint.is_dialer() { Role::Dialer } else { Role::Listener };
     let stream = idle::IdleTimeout::new(BufReader::with_capacity(BUFFER_BYTES, stream), IDLE_TIMEOUT);
     let handshake = authenticate(&handshaker, &places, stream, &endpoint);
@@ -128,15 +122,12 @@ where
 }
 
 /// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.
-async fn authenticate<S>(
+async fn authenticate<S: handshake::Socket>(
     handshaker: &Handshaker,
     places: &connection_limit::HandshakeSlots,
     stream: S,
     endpoint: &ConnectedPoint,
-) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
-where
-    S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send,
-{
+) -> handshake::HandshakeResult<S> {
     let ConnectedPoint::Listener { send_back_addr, .. } = endpoint else {
         let _place = places.take(Role::Dialer).await?;
         return handshaker.dial(stream).await;

@@ -42,9 +42,6 @@ impl<'a> CertificateProfile<'a> {
 
     /// Checks the leaf alone: version 3, the profile's key, names and purposes, digitalSignature only, not a CA, and valid at
     /// `now`.
-    ///
-    /// # Errors
-    /// The first rule broken.
     pub(crate) fn check_leaf(&self, leaf: &CertificateDer<'_>, now: UnixTime) -> Result<(), ProfileError> {
         let certificate = self.parse(leaf)?;
         let tbs = certificate.tbs_certificate();
@@ -240,7 +237,7 @@ pub enum ProfileError {
     /// Version 1 or 2.
     #[error("the certificate is not of version 3")]
     Version,
-    /// Another algorithm or curve.
+    /// The public key is not an elliptic-curve key on P-384.
     #[error("the certificate's key is not on P-384")]
     Key,
     /// Not yet valid, or expired.

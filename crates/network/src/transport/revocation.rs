@@ -21,7 +21,7 @@ use x509_cert::ext::pkix::{AuthorityKeyIdentifier, CrlNumber, KeyUsage, SubjectK
 pub struct Serial(Vec<u8>);
 
 impl Serial {
-    /// From the content of an INTEGER.
+    /// Reads the bytes of a DER INTEGER, dropping leading zeros.
     pub fn new(bytes: &[u8]) -> Self {
         let first = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len());
         Self(bytes.get(first..).unwrap_or_default().to_vec())
@@ -42,7 +42,7 @@ pub struct Revocations {
 }
 
 impl Revocations {
-    /// From serial numbers and versions.
+    /// Takes each revoked serial number with the last roster version under which it counts as revoked.
     pub fn new(entries: impl IntoIterator<Item = (Serial, RosterVersion)>) -> Self {
         Self { entries: entries.into_iter().collect(), refused: Mutex::default() }
     }
@@ -67,7 +67,7 @@ impl Revocations {
         self.refused.lock().insert((hub, serial))
     }
 
-    /// Hubs that were refused and still would be.
+    /// The hubs that have presented a certificate which is still revoked under this roster version.
     pub fn refused(&self, version: RosterVersion) -> BTreeSet<HubId> {
         let refused = self.refused.lock();
         refused.iter().filter(|(_, serial)| self.refuses(serial, version)).map(|(hub, _)| *hub).collect()
@@ -88,9 +88,6 @@ pub struct RevocationList {
 impl RevocationList {
     /// Parses and verifies a DER CRL (RFC 5280 section 5). The issuer must be allowed to sign CRLs and match the authority key
     /// identifier. The CRL needs a number and a next update, and no critical extension, which would mark it as partial.
-    ///
-    /// # Errors
-    /// The first rule broken.
     pub fn read(
         der: &[u8],
         issuer: &CertificateDer<'_>,

@@ -37,14 +37,10 @@ pub(crate) struct CompletedHellos(Arc<Mutex<BTreeMap<ConnectionRoute, Authentica
 
 impl CompletedHellos {
     pub(crate) fn insert(&self, route: ConnectionRoute, session: AuthenticatedPeer) {
-        self.lock().insert(route, session);
+        self.0.lock().insert(route, session);
     }
 
     pub(crate) fn take(&self, route: &ConnectionRoute) -> Option<AuthenticatedPeer> {
-        self.lock().remove(route)
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ConnectionRoute, AuthenticatedPeer>> {
-        self.0.lock()
+        self.0.lock().remove(route)
     }
 }

@@ -11,14 +11,8 @@ use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 /// The `tls` key of a key store.
 #[derive(Clone)]
 pub(crate) struct TokenKey {
-    keys: Arc<dyn KeyStore>,
-    name: KeyName,
-}
-
-impl TokenKey {
-    pub(crate) fn new(keys: Arc<dyn KeyStore>, name: KeyName) -> Self {
-        Self { keys, name }
-    }
+    pub(super) keys: Arc<dyn KeyStore>,
+    pub(super) name: KeyName,
 }
 
 impl SigningKey for TokenKey {

@@ -89,7 +89,7 @@ impl TlsConfigs {
         check_key_matches(identity)?;
         let provider = Arc::new(provider());
         let time: Arc<dyn TimeProvider> = Arc::new(ClockTime(clock));
-        let key = TokenKey::new(identity.keys.clone(), identity.key.clone());
+        let key = TokenKey { keys: identity.keys.clone(), name: identity.key.clone() };
         let certified = Arc::new(SingleCertAndKey::from(CertifiedKey::new(identity.chain.clone(), Arc::new(key))));
         let verifier = PeerVerifier::new(membership);
 

@@ -89,7 +89,7 @@ async fn dial_with_groups(groups: Vec<&'static dyn rustls::crypto::SupportedKxGr
     let consortium = Consortium::found(2);
     let listener = consortium.handshaker(1, consortium.membership());
     let identity = consortium.identity(0);
-    let key = CertifiedKey::new(identity.tls.chain, Arc::new(TokenKey::new(identity.tls.keys, name("tls"))));
+    let key = CertifiedKey::new(identity.tls.chain, Arc::new(TokenKey { keys: identity.tls.keys, name: name("tls") }));
     let provider = CryptoProvider { kx_groups: groups, ..aws_lc_rs::default_provider() };
     let (_sender, reader) = consortium.reader();
     let mut config = ClientConfig::builder_with_provider(Arc::new(provider))

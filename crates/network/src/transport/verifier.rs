@@ -61,7 +61,7 @@ impl PeerVerifier {
         if intermediates.len() >= CERTIFICATE_CHAIN_MAX {
             return Err(refuse(CertificateRefused::ChainTooLong));
         }
-        let certificate = EndEntityCert::try_from(leaf).map_err(|_| bad_encoding())?;
+        let certificate = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
         // The roster lookup is a hash and a map; the path costs two signature checks. Cheapest first.
         let key = SpkiDigest(sha256(&certificate.subject_public_key_info()));
         let member = membership.by_key(&key).ok_or_else(|| refuse(CertificateRefused::NotInRoster))?;
@@ -196,10 +196,6 @@ impl CertificateRefused {
 
 fn refuse(reason: CertificateRefused) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
-}
-
-fn bad_encoding() -> Error {
-    Error::InvalidCertificate(CertificateError::BadEncoding)
 }
 
 fn no_tls12() -> Error {
