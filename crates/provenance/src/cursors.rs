@@ -34,9 +34,8 @@ impl Cursors {
 
     /// Sets a cursor. Not synced, because the work it tracks is repeatable. Values under `private/` are encrypted.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?);
-        batch.commit_unsynced().inspect(|()| self.notify(name))
+        let value = self.keys.seal_row(Cf::Cursor, name, value)?;
+        self.db.write_unsynced(|batch| batch.put(Cf::Cursor, name, value)).inspect(|()| self.notify(name))
     }
 
     /// Deletes a cursor. Not synced.

@@ -20,7 +20,7 @@ use cresset_protocol::codec;
 
 use crate::error::{PostgresError, Result, StoreError};
 use crate::postgres::Databases;
-use crate::schema::{Cf, Key};
+use crate::schema::{Cf, last_number};
 
 pub(crate) use batch::{Batch, ChangePosition};
 use counts::Counters;
@@ -68,6 +68,11 @@ enum CommitMode {
     Unlogged,
 }
 
+/// A value that is stored as CBOR.
+pub(crate) trait CborRow: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()> {}
+
+impl<T: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()>> CborRow for T {}
+
 pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
 
 impl Db {
@@ -80,12 +85,10 @@ impl Db {
     }
 
     fn new(backend: Backend, path: &Path) -> Self {
-        let path = path.to_owned();
-        let troubles = StorageProblemTracker::default();
         Self {
             backend,
-            path,
-            troubles,
+            path: path.to_owned(),
+            troubles: StorageProblemTracker::default(),
             counters: Counters::default(),
             commit: Mutex::default(),
             apart: Mutex::default(),
@@ -145,21 +148,14 @@ impl Db {
         }
     }
 
-    pub(crate) fn get_row<T>(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<T>>
-    where
-        T: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()>,
-    {
+    pub(crate) fn get_row<T: CborRow>(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<T>> {
         self.get(cf, key)?.map(|bytes| decode_row(cf, &bytes)).transpose()
     }
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
+        let Some(databases) = self.databases() else { return Ok(self.read(cf, key, |_| ())?.is_some()) };
         self.counters.read(1);
-        match &self.backend {
-            Backend::Embedded(rocks) => {
-                Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.read_fault(&e))?.is_some())
-            }
-            Backend::Postgres(databases) => Ok(databases.main.contains(cf.name(), key.as_ref())?),
-        }
+        Ok(databases.main.contains(cf.name(), key.as_ref())?)
     }
 
     /// [`Self::contains`] for several keys, in one round trip.
@@ -204,7 +200,10 @@ impl Db {
 
     /// A consistent copy by hard links.
     pub(crate) fn snapshot_to(&self, path: &Path) -> Result<()> {
-        self.rocks("a snapshot")?.snapshot_to(path)
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.snapshot_to(path),
+            Backend::Postgres(_) => Err(PostgresError::EmbeddedOnly { what: "a snapshot" }.into()),
+        }
     }
 
     /// Writes everything that is in memory to disk: into table files, or into PostgreSQL's write-ahead log.
@@ -229,9 +228,7 @@ impl Db {
         rows: impl Iterator<Item = (impl AsRef<[u8]>, &'v [u8])>,
     ) -> Result<()> {
         let Backend::Embedded(rocks) = &self.backend else {
-            let mut batch = self.batch();
-            rows.for_each(|(key, value)| batch.put(cf, key, value));
-            return batch.commit_unsynced();
+            return self.write_unsynced(|batch| rows.for_each(|(key, value)| batch.put(cf, key, value)));
         };
         let _alone = self.apart.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, value) in rows {
@@ -245,14 +242,12 @@ impl Db {
     /// Writes the sorted rows of another database, unsynced.
     pub(crate) fn load(&self, cf: Cf, rows: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Result<()> {
         if cf == Cf::Piece {
-            // Each value in files of its own, as an erasure expects.
+            // Give each large value its own files, so that erasing the value deletes them.
             return rows
                 .chunk_by(|a, b| a.0.as_ref().get(..16) == b.0.as_ref().get(..16))
                 .try_for_each(|pieces| self.write_apart(cf, pieces.iter().map(|(key, piece)| (key, piece.as_ref()))));
         }
-        let mut batch = self.batch();
-        rows.iter().for_each(|(key, value)| batch.put(cf, key, value));
-        batch.commit_unsynced()
+        self.write_unsynced(|batch| rows.iter().for_each(|(key, value)| batch.put(cf, key, value)))
     }
 
     /// Bytes of a family on disk.
@@ -279,13 +274,6 @@ impl Db {
         }
     }
 
-    fn rocks(&self, what: &'static str) -> Result<&RocksBackend> {
-        match &self.backend {
-            Backend::Embedded(rocks) => Ok(rocks),
-            Backend::Postgres(_) => Err(PostgresError::EmbeddedOnly { what }.into()),
-        }
-    }
-
     fn read_fault(&self, error: &rocksdb::Error) -> StoreError {
         let fault = classify(error, &self.path);
         self.troubles.read_failed(&fault);
@@ -303,42 +291,28 @@ impl Db {
 }
 
 /// Decodes a stored row. A failure means that it is damaged or was written by another program.
-pub(crate) fn decode_row<T>(cf: Cf, bytes: &[u8]) -> Result<T>
-where
-    T: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()>,
-{
+pub(crate) fn decode_row<T: CborRow>(cf: Cf, bytes: &[u8]) -> Result<T> {
     codec::decode(bytes, ROW_BYTES_MAX).map_err(|_| StoreError::Inconsistent { what: cf.name() })
 }
 
+/// Decodes a row whose key ends with a number. `id` wraps that number, for example in a `LeafIndex`.
+pub(crate) fn decode_numbered<N, T: CborRow>(cf: Cf, (key, value): Row, id: fn(u64) -> N) -> Result<(N, T)> {
+    Ok((id(last_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
+}
+
 /// The next free number of a counter in `meta`, taken within `batch`.
-pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &str) -> Result<u64> {
+pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &'static str) -> Result<u64> {
     next_numbers(batch, counter, 1)
 }
 
 /// Reserves `count` consecutive numbers of a counter, and returns the first.
-pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &str, count: u64) -> Result<u64> {
-    let key = Key::bytes(counter.as_bytes());
-    let next = match batch.db().get(Cf::Meta, &key)? {
-        Some(bytes) => u64::from_be_bytes(bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" })?),
-        None => 0,
+pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &'static str, count: u64) -> Result<u64> {
+    let parse = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" });
+    let next = match batch.counters.get(counter) {
+        Some(next) => *next,
+        None => batch.db().get(Cf::Meta, counter)?.map(parse).transpose()?.map_or(0, u64::from_be_bytes),
     };
-    batch.put(Cf::Meta, key, (next + count).to_be_bytes());
+    batch.counters.insert(counter, next + count);
+    batch.put(Cf::Meta, counter, (next + count).to_be_bytes());
     Ok(next)
-}
-
-#[derive(Default)]
-pub(crate) struct Counter(Option<u64>);
-
-impl Counter {
-    pub(crate) fn next(&mut self, batch: &mut Batch<'_>, name: &str) -> Result<u64> {
-        let next = match self.0 {
-            None => next_number(batch, name)?,
-            Some(last) => {
-                batch.put(Cf::Meta, Key::bytes(name.as_bytes()), (last + 2).to_be_bytes());
-                last + 1
-            }
-        };
-        self.0 = Some(next);
-        Ok(next)
-    }
 }

@@ -2,6 +2,7 @@
 
 mod relayed;
 
+use std::io::Write;
 use std::sync::Arc;
 
 use cresset_protocol::ids::{HeaderDigest, LogId, UnixSeconds};
@@ -150,7 +151,7 @@ impl Envelopes {
         }
     }
 
-    /// Whether an envelope's bytes can be read. Damage, or the erasure of the object that they are derived from, leaves only the status.
+    /// Whether an envelope's bytes are stored, or can be re-encrypted from its object. An envelope can have a status but no bytes.
     pub fn holds_envelope(&self, header: &HeaderDigest) -> Result<bool> {
         Ok(self.db.holds(Cf::Envelope, header)? || self.derive(header)?.is_some())
     }
@@ -246,11 +247,7 @@ impl Envelopes {
             held => return Ok(held),
         };
         let mut spool = self.spool()?;
-        let mut rest = bytes.as_slice();
-        while !rest.is_empty() {
-            let taken = spool.take(rest)?;
-            rest = rest.get(taken..).unwrap_or_default();
-        }
+        spool.write_all(&bytes).map_err(StoreError::of_stream)?;
         Ok(spool.finish()?.0)
     }
 }

@@ -15,7 +15,7 @@ use cresset_token::keystore::{KeyName, KeyStore};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
-use crate::error::{Result, StoreError};
+use crate::error::{Result, StoreError, if_readable};
 use crate::files::{create_private, read_if_present, sync_folder, write_whole};
 use crate::postgres::KeySlots;
 use crate::schema::SLOTS_PER_SEGMENT;
@@ -98,11 +98,8 @@ impl DataKeys {
         dir.join(KEK).is_file().then(|| Self::open(dir, keys, name)).transpose()
     }
 
-    /// Calls `handle` if the keys in a directory came from a backup, until it has succeeded once. Such keys may include some that
-    /// the hub destroyed after the backup.
-    ///
-    /// # Errors
-    /// An error from `handle`, or an I/O error.
+    /// Calls `handle` if the keys were restored from a backup, and so may include keys that the hub destroyed later. Once `handle`
+    /// has succeeded, further calls do nothing.
     pub fn after_restore(dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
         let marker = dir.join(RESTORED);
         if !marker.exists() {
@@ -180,12 +177,8 @@ impl DataKeys {
     /// # Errors
     /// [`StoreError::Erased`] if the key was destroyed, [`StoreError::DataKeys`] if it is missing or decryption fails.
     pub fn decrypt(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        let cipher = self.cipher(id)?;
+        let cipher = self.cipher_of(&self.stored(id)?)?;
         open(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| damaged(&self.dir))
-    }
-
-    fn cipher(&self, id: DataKeyId) -> Result<LessSafeKey> {
-        self.cipher_of(&self.stored(id)?)
     }
 
     fn cipher_of(&self, key: &DataKey) -> Result<LessSafeKey> {
@@ -195,11 +188,7 @@ impl DataKeys {
     /// Decrypts a payload, or returns `None` if `id` is not its key. After a loss of `erase/`, an old row may refer to a missing
     /// key or to another payload's key, which must not cause an error or be destroyed.
     pub fn decrypt_own(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        match self.decrypt(id, context, ciphertext) {
-            Ok(payload) => Ok(Some(payload)),
-            Err(error) if error.is_of_one_payload() => Ok(None),
-            Err(error) => Err(error),
-        }
+        if_readable(self.decrypt(id, context, ciphertext))
     }
 
     /// Destroys data keys. When this returns, no file below `erase/` holds them.

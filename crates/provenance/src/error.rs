@@ -234,5 +234,10 @@ impl StoreError {
     }
 }
 
+/// Turns an error that affects only one payload, such as its erasure, into `None`.
+pub(crate) fn if_readable<T>(result: Result<T>) -> Result<Option<T>> {
+    result.map(Some).or_else(|error| if error.is_of_one_payload() { Ok(None) } else { Err(error) })
+}
+
 /// Result of a store operation.
 pub type Result<T, E = StoreError> = std::result::Result<T, E>;

@@ -135,8 +135,7 @@ impl Store {
         for (digest, bundle) in self.policies.policies()? {
             writer.add(&policy_path(&digest), &bundle)?;
         }
-        let consortium = scope.consortium;
-        let created = scope.created;
+        let BundleScope { consortium, created, .. } = *scope;
         writer.list_in(BundleManifest { layout: LAYOUT_VERSION, consortium, created, logs, files: Vec::new() })
     }
 
@@ -206,7 +205,7 @@ impl Store {
         Ok(period.leaves(times))
     }
 
-    /// Returns the leaves whose private opening is held and was left out.
+    /// Writes a log's leaves, headers and openings. Returns the indexes of the private openings that `selection` excluded.
     fn export_leaves(
         &self,
         writer: &mut BundleWriter,

@@ -70,11 +70,7 @@ pub(crate) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
     let mut file = File::open(path).map_err(StoreError::io(path))?;
     let mut context = Context::new(&SHA256);
     let mut buffer = vec![0; 1 << 20];
-    loop {
-        let read = file.read(&mut buffer).map_err(StoreError::io(path))?;
-        if read == 0 {
-            break;
-        }
+    while let read @ 1.. = file.read(&mut buffer).map_err(StoreError::io(path))? {
         context.update(buffer.get(..read).unwrap_or_default());
     }
     context.finish().as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })

@@ -46,11 +46,8 @@ impl Store {
     /// Counts the data of hubs other than `me`. `own` lists this hub's logs.
     pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignDataCounts> {
         let mut holdings = ForeignDataCounts::default();
-        for row in self.db.scan(Cf::Object, &[], None) {
-            let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
-            if is_held_of_others(&record, me) {
-                *holdings.objects.entry(record.origin).or_default() += 1;
-            }
+        for row in self.foreign_objects(me) {
+            *holdings.objects.entry(row?.1.origin).or_default() += 1;
         }
         for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
             let standing: StatusRow = decode_row(Cf::EnvelopeMeta, &row?.1)?;
@@ -77,22 +74,9 @@ impl Store {
         mut fate: impl FnMut(&ObjectRecord, NodeHash) -> ObjectDisposition,
     ) -> Result<u64> {
         let mut destroyed = 0;
-        let mut rows = self.db.scan(Cf::Object, &[], None);
-        loop {
-            let mut portion = Vec::new();
-            for row in rows.by_ref() {
-                let (key, value) = row?;
-                let record: ObjectRecord = decode_row(Cf::Object, &value)?;
-                if is_held_of_others(&record, me) {
-                    portion.push((key, record));
-                }
-                if portion.len() == ROWS_PER_BATCH {
-                    break;
-                }
-            }
-            if portion.is_empty() {
-                break;
-            }
+        let mut rows = self.foreign_objects(me).peekable();
+        while rows.peek().is_some() {
+            let portion = rows.by_ref().take(ROWS_PER_BATCH).collect::<Result<Vec<_>>>()?;
             let mut fates = Vec::with_capacity(portion.len());
             for (key, record) in portion {
                 let leaf = self.logs.entry(&record.object.log, record.object.index)?.leaf.hash();
@@ -145,7 +129,8 @@ impl Store {
     /// # Errors
     /// A database error; the call can be repeated.
     pub fn destroy_foreign_envelopes(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<()> {
-        let kept = self.kept_leaves(me)?;
+        let kept = self.foreign_objects(me).map(|row| row.map(|(_, record)| (record.object.log, record.object.index)));
+        let kept = kept.collect::<Result<BTreeSet<_>>>()?;
         for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
             let inbox = Key::log(self.logs.number(&log.id)?);
             let commit = self.db.lock_commit();
@@ -177,19 +162,14 @@ impl Store {
         Ok(())
     }
 
-    /// Leaves of the objects of others that are still here.
-    fn kept_leaves(&self, me: &HubId) -> Result<BTreeSet<(LogId, LeafIndex)>> {
-        let mut kept = BTreeSet::new();
-        for row in self.db.scan(Cf::Object, &[], None) {
-            let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
-            if is_held_of_others(&record, me) {
-                kept.insert((record.object.log, record.object.index));
-            }
-        }
-        Ok(kept)
+    /// The row key and record of each object of another hub whose content is still here.
+    fn foreign_objects(&self, me: &HubId) -> impl Iterator<Item = Result<(Box<[u8]>, ObjectRecord)>> {
+        let rows = self.db.scan(Cf::Object, &[], None);
+        rows.map(|row| row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?))))
+            .filter(move |row| !matches!(row, Ok((_, record)) if record.origin == *me || record.data_key.is_none()))
     }
 
-    /// Public openings belong to the log and stay.
+    /// Deletes the private contents of a log's leaves, except those in `kept`. Public contents are part of the log, and stay.
     fn destroy_private_openings(&self, log: &LogId, kept: &BTreeSet<(LogId, LeafIndex)>) -> Result<()> {
         let number = self.logs.number(log)?;
         let mut from = LeafIndex(0);
@@ -221,8 +201,4 @@ impl Store {
         }
         Ok(())
     }
-}
-
-fn is_held_of_others(record: &ObjectRecord, me: &HubId) -> bool {
-    record.origin != *me && record.data_key.is_some()
 }

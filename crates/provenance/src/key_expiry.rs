@@ -9,7 +9,7 @@ use cresset_protocol::log::entry::Entry;
 use crate::error::{Result, StoreError};
 use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, context};
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{self, InboxEntry, InboxWaitReason};
+use crate::logs::inbox;
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -91,17 +91,13 @@ impl Store {
             return Ok(());
         }
         let grant = self.find_grant(consortium, log, audience, index)?;
-        // Without key and marker, the next leaf of this audience does not search again.
+        // Delete the key and its expiry marker, so that the next leaf for this audience does not repeat the search.
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());
         batch.delete(Cf::AudienceKey, context(log, audience));
         batch.delete(Cf::Cursor, expired_cursor(log, audience));
         if let Some(grant) = grant {
-            batch.put_row(
-                Cf::Inbox,
-                Key::leaf(self.logs.number(log)?, grant),
-                &InboxEntry::new(InboxWaitReason::Envelope),
-            );
+            inbox::put_back(&mut batch, Key::leaf(self.logs.number(log)?, grant));
         }
         batch.commit()
     }
@@ -117,9 +113,8 @@ impl Store {
         let grants = |entry: &Entry| matches!(addressing(consortium, log, entry), Some(Addressing::Grant { audience, .. }) if audience == *wanted);
         for bundle in (0..before.0.div_ceil(BUNDLE_LEAVES)).rev() {
             let first = bundle * BUNDLE_LEAVES;
-            if let Some(at) =
-                self.logs.entries(log, first..before.0.min(first + BUNDLE_LEAVES))?.iter().position(grants)
-            {
+            let entries = self.logs.entries(log, first..before.0.min(first + BUNDLE_LEAVES))?;
+            if let Some(at) = entries.iter().position(grants) {
                 return Ok(Some(LeafIndex(first + at as u64)));
             }
         }

@@ -25,7 +25,7 @@ use crate::error::{Result, StoreError};
 use crate::logs::bundles::BUNDLE_LEAVES;
 use crate::logs::tree::{EdgeTiles, LogTree};
 use crate::record::ObjectRef;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 
 /// A registered log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -66,8 +66,8 @@ pub(crate) const HEAD_PENDING: u8 = 1;
 /// fork evidence, methods fail with [`StoreError::UnknownLog`] for an unregistered log.
 pub struct Logs {
     pub(crate) db: Arc<Db>,
-    pub(crate) numbers: RwLock<BTreeMap<LogId, LocalLogNumber>>,
-    pub(crate) edges: Mutex<BTreeMap<LocalLogNumber, EdgeTiles>>,
+    pub(crate) numbers: RwLock<BTreeMap<LogId, LogNumber>>,
+    pub(crate) edges: Mutex<BTreeMap<LogNumber, EdgeTiles>>,
 }
 
 impl Logs {
@@ -85,7 +85,7 @@ impl Logs {
         let number = numbers.values().map(|log| log.0 + 1).max().unwrap_or(0);
         let record = LogRecord { number, id: *id, origin: origin.to_owned(), manifest: manifest.to_vec() };
         self.db.write(|batch| batch.put_row(Cf::Log, id, &record))?;
-        numbers.insert(*id, LocalLogNumber(number));
+        numbers.insert(*id, LogNumber(number));
         Ok(())
     }
 
@@ -241,7 +241,7 @@ impl Logs {
 
 /// Shared by mirrors and this hub's log.
 impl Logs {
-    pub(crate) fn number(&self, id: &LogId) -> Result<LocalLogNumber> {
+    pub(crate) fn number(&self, id: &LogId) -> Result<LogNumber> {
         self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
@@ -249,13 +249,13 @@ impl Logs {
         self.find_log(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
     }
 
-    pub(crate) fn id_of(&self, number: LocalLogNumber) -> Option<LogId> {
+    pub(crate) fn id_of(&self, number: LogNumber) -> Option<LogId> {
         let id = self.find_log(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
         id.ok().flatten()
     }
 
     /// A replica reloads the logs on a miss, because the writer may have registered a new one.
-    fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LocalLogNumber>) -> Option<T>) -> Result<Option<T>> {
+    fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LogNumber>) -> Option<T>) -> Result<Option<T>> {
         let found = find(&self.numbers.read().unwrap_or_else(PoisonError::into_inner));
         if found.is_some() || !self.db.is_read_only() {
             return Ok(found);
@@ -266,7 +266,7 @@ impl Logs {
         Ok(found)
     }
 
-    pub(crate) fn edges(&self, number: LocalLogNumber) -> Result<EdgeTiles> {
+    pub(crate) fn edges(&self, number: LogNumber) -> Result<EdgeTiles> {
         // A replica cannot cache edges, because it does not learn when they change.
         if self.db.is_read_only() {
             return EdgeTiles::load(&self.db, number);
@@ -281,12 +281,12 @@ impl Logs {
     }
 
     /// The tree size, read without cloning the edges.
-    fn size(&self, number: LocalLogNumber) -> Result<TreeSize> {
+    fn size(&self, number: LogNumber) -> Result<TreeSize> {
         let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(EdgeTiles::size);
         cached.map_or_else(|| Ok(self.edges(number)?.size()), Ok)
     }
 
-    pub(crate) fn set_edges(&self, number: LocalLogNumber, edges: EdgeTiles) {
+    pub(crate) fn set_edges(&self, number: LogNumber, edges: EdgeTiles) {
         self.edges.lock().unwrap_or_else(PoisonError::into_inner).insert(number, edges);
     }
 
@@ -294,7 +294,7 @@ impl Logs {
     pub(crate) fn put_entries(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLogNumber,
+        number: LogNumber,
         first: LeafIndex,
         entries: &[&Entry],
     ) -> Result<EdgeTiles> {
@@ -303,19 +303,24 @@ impl Logs {
             return Err(StoreError::NotContiguous { offered: first, size: edges.size() });
         }
         let hashes: Vec<NodeHash> = entries.iter().map(|entry| entry.leaf.hash()).collect();
-        for ((index, entry), hash) in (first.0..).zip(entries).zip(&hashes) {
-            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
-            Self::put_indexes(batch, number, LeafIndex(index), hash, header);
-            if let Some(opening) = &entry.opening {
-                batch.put_row(Cf::Opening, Key::leaf(number, LeafIndex(index)), opening);
-            }
-        }
+        Self::index_entries(batch, number, first.0, entries, &hashes);
         self.put_bundles(batch, number, first.0, entries)?;
         edges.append(batch, number, hashes.into_iter());
         Ok(edges)
     }
 
-    fn put_head(&self, batch: &mut Batch<'_>, id: &LogId, number: LocalLogNumber, head: &StoredHead) -> Result<bool> {
+    /// Puts the index rows and public openings of consecutive leaves into the batch.
+    fn index_entries(batch: &mut Batch<'_>, log: LogNumber, first: u64, entries: &[&Entry], hashes: &[NodeHash]) {
+        for ((index, entry), hash) in (first..).zip(entries).zip(hashes) {
+            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
+            Self::put_indexes(batch, log, LeafIndex(index), hash, header);
+            if let Some(opening) = &entry.opening {
+                batch.put_row(Cf::Opening, Key::leaf(log, LeafIndex(index)), opening);
+            }
+        }
+    }
+
+    fn put_head(&self, batch: &mut Batch<'_>, id: &LogId, number: LogNumber, head: &StoredHead) -> Result<bool> {
         let newer = self.head(id)?.is_none_or(|last| last.head.size < head.head.size);
         if newer {
             Self::put_own_head(batch, number, head);
@@ -323,14 +328,14 @@ impl Logs {
         Ok(newer)
     }
 
-    /// Puts this hub's log's note, which may repeat a size with a newer time.
-    pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LocalLogNumber, head: &StoredHead) {
+    /// Stores a checkpoint as the newest head without comparing sizes, because this hub may sign the same size again later.
+    pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LogNumber, head: &StoredHead) {
         batch.put_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED), head);
         batch.put_row(Cf::Checkpoint, Key::log(number).then_number(head.head.size.0), head);
     }
 
     /// Deletes checkpoints larger than `size`, and makes the largest remaining one the head.
-    pub(crate) fn cut_heads(&self, batch: &mut Batch<'_>, number: LocalLogNumber, size: TreeSize) -> Result<()> {
+    pub(crate) fn cut_heads(&self, batch: &mut Batch<'_>, number: LogNumber, size: TreeSize) -> Result<()> {
         let mut newest = None;
         for row in self.db.scan(Cf::Checkpoint, Key::log(number).as_ref(), None) {
             let (key, value) = row?;
@@ -359,8 +364,8 @@ impl Logs {
     }
 }
 
-pub(crate) fn load_numbers(db: &Db) -> Result<BTreeMap<LogId, LocalLogNumber>> {
-    Ok(load_records(db)?.into_iter().map(|record| (record.id, LocalLogNumber(record.number))).collect())
+pub(crate) fn load_numbers(db: &Db) -> Result<BTreeMap<LogId, LogNumber>> {
+    Ok(load_records(db)?.into_iter().map(|record| (record.id, LogNumber(record.number))).collect())
 }
 
 fn load_records(db: &Db) -> Result<Vec<LogRecord>> {

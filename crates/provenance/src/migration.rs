@@ -6,7 +6,7 @@
 use crate::catalog::entry::{StoredEntry, put_details};
 use crate::catalog::{VersionDetails, rebuild};
 use crate::db::{Batch, Db, decode_row};
-use crate::error::{Result, StoreError};
+use crate::error::{Result, StoreError, if_readable};
 use crate::keys::private_rows::{PRIVATE_ROWS, is_sealed};
 use crate::own_log::DurableAppend;
 use crate::progress::ProgressLogger;
@@ -98,12 +98,11 @@ impl Store {
         let mut is_lost = false;
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
-            match record.data_key.map(|id| self.keys.data_keys()?.stored(id)) {
-                Some(Ok(_)) => return Ok(false),
-                Some(Err(error)) if error.is_of_one_payload() => is_lost = true,
-                Some(Err(error)) => return Err(error),
-                None => {}
+            let Some(id) = record.data_key else { continue };
+            if if_readable(self.keys.data_keys().and_then(|keys| keys.stored(id)))?.is_some() {
+                return Ok(false);
             }
+            is_lost = true;
         }
         Ok(is_lost)
     }
@@ -154,10 +153,7 @@ impl Store {
     /// Removes and encrypts a record's title and values. If the data key is lost they are dropped, as the payload also has them.
     fn take_plaintext(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
         let details = VersionDetails::take(record);
-        match self.catalog.seal_details(record, &details) {
-            Err(error) if error.is_of_one_payload() => Ok(None),
-            sealed => sealed.map(Some),
-        }
+        if_readable(self.catalog.seal_details(record, &details))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::error::{Result, StoreError};
 use crate::keys::Keys;
 use crate::logs::Logs;
 use crate::record::time_key;
-use crate::schema::{Cf, Key, LocalLogNumber};
+use crate::schema::{Cf, Key, LogNumber};
 
 /// Deprecated name of [`ObjectStatus`]. Not a type alias, so that its variants can still be imported.
 pub use crate::record::ObjectStatus as ObjectStanding;
@@ -129,7 +129,7 @@ impl Objects {
     pub(crate) fn empty_object(&self, batch: &mut Batch<'_>, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        // Erasing a dropped or held copy must not hide the view that replaced it, or the object of the hub that owns the uuid.
+        // `Withdrawn` would hide the whole object. A replaced copy, or a held one that claims another hub's UUID, must not do that.
         let standing = match record.standing {
             ObjectStatus::Dropped => ObjectStatus::Dropped,
             ObjectStatus::Held if self.catalog.has_other_owner(&record)? => ObjectStatus::Dropped,
@@ -211,11 +211,8 @@ pub(crate) struct EncryptedObject {
 }
 
 /// Stores objects at their leaves. Call once per batch, because objects share catalog rows, and hold the commit lock.
-pub(crate) fn put_objects(
-    batch: &mut Batch<'_>,
-    objects: &[(LocalLogNumber, LeafIndex, &EncryptedObject)],
-) -> Result<()> {
-    let key = |(log, index, object): &(LocalLogNumber, LeafIndex, &EncryptedObject)| {
+pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafIndex, &EncryptedObject)]) -> Result<()> {
+    let key = |(log, index, object): &(LogNumber, LeafIndex, &EncryptedObject)| {
         Key::object(&object.record.object.uuid, object.record.object.version, *log, *index)
     };
     let keys = Vec::from_iter(objects.iter().map(key));
@@ -257,14 +254,10 @@ pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRec
     entry::delete(batch, key)
 }
 
-/// The index is not part of the context: an own object is encrypted before its leaf has one.
+/// Binds a payload's ciphertext to its object. Omits the leaf index, which is not yet known when this hub encrypts its own object.
 pub(crate) fn payload_context(object: &ObjectRef) -> EncryptionContext {
-    EncryptionContext::new(&[
-        b"payload",
-        object.uuid.as_bytes(),
-        &object.version.0.to_be_bytes(),
-        object.log.as_bytes(),
-    ])
+    let ObjectRef { uuid, version, log, .. } = object;
+    EncryptionContext::new(&[b"payload", uuid.as_bytes(), &version.0.to_be_bytes(), log.as_bytes()])
 }
 
 pub(crate) fn clipped(value: &str) -> &str {

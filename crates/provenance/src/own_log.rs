@@ -15,7 +15,7 @@ use crate::logs::{HEAD_PENDING, Logs, StoredHead};
 use crate::objects::{EncryptedObject, put_objects};
 use crate::queues::{Delivery, delivery_number, outbox_key, statements};
 use crate::record::ObjectRef;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 
 /// The idempotency key of a publish: a digest over object, version and view, chosen by the caller.
@@ -38,7 +38,7 @@ pub struct PublishState {
 impl PublishState {
     pub(crate) const QUEUED: Self = Self { index: None, log: None };
 
-    pub(crate) const fn at(log: LocalLogNumber, index: LeafIndex) -> Self {
+    pub(crate) const fn at(log: LogNumber, index: LeafIndex) -> Self {
         Self { index: Some(index), log: Some(log.0) }
     }
 }
@@ -228,7 +228,7 @@ impl Store {
         batch.commit()
     }
 
-    pub(crate) fn pending_row(&self, number: LocalLogNumber) -> Result<Option<PendingRow>> {
+    pub(crate) fn pending_row(&self, number: LogNumber) -> Result<Option<PendingRow>> {
         self.db.get_row(Cf::Head, pending_key(number))
     }
 
@@ -289,7 +289,7 @@ impl Store {
 /// Writes the data associated with a leaf, except its object. The caller removes the leaf's statements from their queue.
 pub(crate) fn put_leaf_data(
     batch: &mut Batch<'_>,
-    number: LocalLogNumber,
+    number: LogNumber,
     index: LeafIndex,
     leaf: &PreparedLeaf,
 ) -> Result<()> {
@@ -313,6 +313,6 @@ pub(crate) fn put_leaf_data(
     Ok(())
 }
 
-pub(crate) fn pending_key(number: LocalLogNumber) -> Key {
+pub(crate) fn pending_key(number: LogNumber) -> Key {
     Key::log(number).then_byte(HEAD_PENDING)
 }

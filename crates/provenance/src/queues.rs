@@ -9,12 +9,12 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Db, decode_row, next_number};
+use crate::db::{Db, decode_numbered, next_number};
 use crate::error::Result;
 use crate::keys::Keys;
 use crate::logs::{Logs, inbox};
 use crate::objects::Objects;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber};
 
 pub use crate::logs::inbox::{InboxEntry, InboxWaitReason};
 pub use crate::record::{Queue, QueueNumber};
@@ -112,12 +112,12 @@ impl Queues {
 
     /// Deliveries to one hub, oldest first, at most `limit`.
     pub fn deliveries_to(&self, hub: &HubId, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        self.numbered(Cf::Outbox, hub.as_bytes(), limit)
+        self.outbox(hub.as_bytes(), limit)
     }
 
     /// All deliveries, by hub, at most `limit`.
     pub fn deliveries(&self, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        self.numbered(Cf::Outbox, &[], limit)
+        self.outbox(&[], limit)
     }
 
     /// Updates a delivery after an attempt.
@@ -143,16 +143,9 @@ impl Queues {
         batch.commit()
     }
 
-    fn numbered<T>(&self, cf: Cf, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, T)>>
-    where
-        T: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()>,
-    {
-        let rows = self.db.scan(cf, prefix, None).take(limit);
-        rows.map(|row| {
-            let (key, value) = row?;
-            Ok((QueueNumber(last_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
-        })
-        .collect()
+    fn outbox(&self, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
+        let rows = self.db.scan(Cf::Outbox, prefix, None).take(limit);
+        rows.map(|row| decode_numbered(Cf::Outbox, row?, QueueNumber)).collect()
     }
 }
 
@@ -161,7 +154,7 @@ pub(crate) fn outbox_key(hub: &HubId, number: u64) -> Key {
 }
 
 /// The outbox number of a leaf's delivery. It is above all counter values, distinct per log generation, and ascends by leaf.
-pub(crate) fn delivery_number(log: LocalLogNumber, index: LeafIndex, row: u64) -> u64 {
+pub(crate) fn delivery_number(log: LogNumber, index: LeafIndex, row: u64) -> u64 {
     const BY_LEAF: u64 = 1 << 63;
     const LOG_BITS: u32 = 10;
     const INDEX_BITS: u32 = 41;

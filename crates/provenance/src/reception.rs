@@ -6,7 +6,7 @@ use cresset_protocol::ids::{AudienceId, HeaderDigest, LeafIndex, LogId, UnixSeco
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, Counter};
+use crate::db::{Batch, next_number};
 use crate::envelopes::{EnvelopeSourceLeaf, RelayedEnvelope};
 use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
@@ -15,7 +15,7 @@ use crate::logs::inbox::{self, InboxEntry};
 use crate::objects::{NewObject, put_objects};
 use crate::queues::statements;
 use crate::record::ObjectStatus;
-use crate::schema::{Cf, Key, LocalLogNumber};
+use crate::schema::{Cf, Key, LogNumber};
 use crate::store::Store;
 
 pub use self::ProcessedLeaf as Reception; // former name
@@ -108,11 +108,10 @@ impl Store {
         put_objects(&mut batch, &placed.collect::<Result<Vec<_>>>()?)?;
         let stated = receptions.iter_mut().filter_map(|reception| reception.statement.take());
         statements::add(&mut batch, stated.collect())?;
-        let mut reviews = Counter::default();
         let mut awaits = BTreeMap::new();
         for reception in &receptions {
             let log = self.logs.number(&reception.log)?;
-            self.put_reception(&mut batch, log, reception, &mut reviews)?;
+            self.put_reception(&mut batch, log, reception)?;
             awaits.insert((log, reception.index), reception.awaits);
         }
         let mut done = Vec::with_capacity(awaits.len());
@@ -162,13 +161,7 @@ impl Store {
         Ok(envelopes)
     }
 
-    fn put_reception(
-        &self,
-        batch: &mut Batch<'_>,
-        log: LocalLogNumber,
-        reception: &ProcessedLeaf,
-        reviews: &mut Counter,
-    ) -> Result<()> {
+    fn put_reception(&self, batch: &mut Batch<'_>, log: LogNumber, reception: &ProcessedLeaf) -> Result<()> {
         let leaf = Key::leaf(log, reception.index);
         if let Some(key) = &reception.audience_key {
             self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
@@ -177,7 +170,7 @@ impl Store {
             batch.put_row(Cf::Opening, &leaf, opening);
         }
         if let Some(review) = &reception.review {
-            let key = Key::number(reviews.next(batch, "review")?);
+            let key = Key::number(next_number(batch, "review")?);
             batch.put(Cf::Review, &key, self.keys.seal_row(Cf::Review, &key, review)?);
         }
         Ok(())

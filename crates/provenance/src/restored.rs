@@ -17,7 +17,7 @@ use crate::own_log::{
 };
 use crate::queues::{Delivery, delivery_number, statements};
 use crate::record::{ObjectRecord, QueueNumber};
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 
 pub use self::QueueReconciliation as Settled; // former name
@@ -42,6 +42,14 @@ pub struct ClosedPublish {
 
 /// A cursor that is set while the size of this hub's log is unknown. No writer starts until enough peers have been asked.
 pub const OWN_LOG_LOST: &str = "own-log/lost";
+
+/// Writes a row of the durable queue, or deletes it if no leaves remain.
+fn put_queued(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves: Vec<PreparedLeaf>) {
+    match leaves.is_empty() {
+        true => batch.delete(Cf::Intake, Key::number(row)),
+        false => batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves }),
+    }
+}
 
 impl Store {
     /// Ends a generation of this hub's log at `size`, discarding later leaves and the durable queue. Each discarded publish is kept
@@ -75,11 +83,7 @@ impl Store {
                 batch.delete(Cf::PublishKey, key.0);
             }
             if leaf.object.is_some() {
-                batch.put_row(
-                    Cf::Intake,
-                    Key::number(CLOSED | next),
-                    &DurableAppend { urgent: false, leaves: vec![leaf] },
-                );
+                put_queued(&mut batch, CLOSED | next, false, vec![leaf]);
                 next += 1;
             } else {
                 leaf.let_go(&mut batch);
@@ -88,11 +92,7 @@ impl Store {
         batch.put(Cf::Meta, Key::bytes(b"intake"), next.to_be_bytes());
         self.logs.cut_heads(&mut batch, number, first)?;
         if first < end {
-            self.logs.cut_bundles(&mut batch, number, first.0..end.0)?;
-            let edges = self.logs.edges(number)?.cut(&self.db, &mut batch, number, first)?;
-            batch.delete(Cf::Head, pending_key(number));
-            batch.commit()?;
-            self.logs.set_edges(number, edges);
+            self.commit_cut(batch, number, first, end)?;
         } else {
             batch.commit()?;
         }
@@ -178,12 +178,16 @@ impl Store {
             }
             batch.put(Cf::Meta, Key::bytes(b"intake"), (row + 1).to_be_bytes());
         }
-        self.logs.cut_bundles(&mut batch, number, first.0..end.0)?;
-        let edges = self.logs.edges(number)?.cut(&self.db, &mut batch, number, TreeSize(first.0))?;
-        batch.delete(Cf::Head, pending_key(number));
-        batch.commit()?;
-        self.logs.set_edges(number, edges);
+        self.commit_cut(batch, number, TreeSize(first.0), end)?;
         Ok(end.0 - first.0)
+    }
+
+    /// Commits `batch` together with the truncation of a log from `end` to `size` leaves, which also deletes its pending head.
+    fn commit_cut(&self, mut batch: Batch<'_>, log: LogNumber, size: TreeSize, end: TreeSize) -> Result<()> {
+        self.logs.cut_bundles(&mut batch, log, size.0..end.0)?;
+        let edges = self.logs.edges(log)?.cut(&self.db, &mut batch, log, size)?;
+        batch.delete(Cf::Head, pending_key(log));
+        batch.commit().map(|()| self.logs.set_edges(log, edges))
     }
 
     /// Reconciles the durable queue with the recovered log. Queued leaves that the log already has are dequeued, and their
@@ -226,14 +230,7 @@ impl Store {
                 continue;
             }
             settled.found += 1;
-            match waiting.is_empty() {
-                true => batch.delete(Cf::Intake, Key::number(row)),
-                false => batch.put_row(
-                    Cf::Intake,
-                    Key::number(row),
-                    &DurableAppend { urgent: intake.urgent, leaves: waiting },
-                ),
-            }
+            put_queued(&mut batch, row, intake.urgent, waiting);
             batch.commit()?;
         }
         Ok(settled)
@@ -253,7 +250,7 @@ impl Store {
         for (row, DurableAppend { urgent, leaves }) in queued {
             let all = leaves.len();
             let mut staying = Vec::with_capacity(all);
-            // A decision comes before the views that it permits.
+            // Whether the last policy decision is no longer valid. The leaves that it permitted follow it, and are dropped too.
             let mut falls = false;
             for leaf in leaves {
                 let is_decision = leaf.object.is_some();
@@ -263,8 +260,7 @@ impl Store {
                 }
                 match leaf.publish_key {
                     _ if falls && is_decision => {
-                        let row = Key::number(CLOSED | next);
-                        batch.put_row(Cf::Intake, row, &DurableAppend { urgent: false, leaves: vec![leaf] });
+                        put_queued(&mut batch, CLOSED | next, false, vec![leaf]);
                         (next, taken) = (next + 1, taken + 1);
                     }
                     Some(key) if falls => {
@@ -274,12 +270,8 @@ impl Store {
                     _ => staying.push(leaf),
                 }
             }
-            match staying.len() {
-                0 => batch.delete(Cf::Intake, Key::number(row)),
-                some if some < all => {
-                    batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves: staying })
-                }
-                _ => {}
+            if staying.is_empty() || staying.len() < all {
+                put_queued(&mut batch, row, urgent, staying);
             }
         }
         if taken > 0 {
@@ -293,7 +285,7 @@ impl Store {
     fn take_leaf(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLogNumber,
+        number: LogNumber,
         index: LeafIndex,
         entry: Entry,
         taken: Option<LeafUndoRecord>,
@@ -308,10 +300,7 @@ impl Store {
         if let Some(key) = &publish_key {
             batch.put_row(Cf::PublishKey, key.0, &PublishState::QUEUED);
         }
-        let object = match object {
-            Some(object) => self.objects.take_object(batch, &object)?,
-            None => None,
-        };
+        let object = object.map_or(Ok(None), |object| self.objects.take_object(batch, &object))?;
         let envelope = None;
         let deliveries = Vec::new();
         let statements = Vec::new();
@@ -321,7 +310,7 @@ impl Store {
     /// Finds the idempotency keys and objects of the leaves from `first` on, by a full scan.
     pub(crate) fn taken_since(
         &self,
-        number: LocalLogNumber,
+        number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
         let mut out: BTreeMap<LeafIndex, LeafUndoRecord> = BTreeMap::new();
@@ -349,7 +338,7 @@ impl Store {
     pub(crate) fn take_deliveries(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLogNumber,
+        number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, Vec<Delivery>>> {
         let of_these = delivery_number(number, first, 0)..delivery_number(number, LeafIndex(u64::MAX), 0);

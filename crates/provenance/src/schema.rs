@@ -197,14 +197,14 @@ impl Cf {
 
 /// Number of a log in this database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LocalLogNumber(pub(crate) u32);
+pub(crate) struct LogNumber(pub(crate) u32);
 
 /// Builds big-endian keys.
 #[derive(Default)]
 pub(crate) struct Key(Vec<u8>);
 
 impl Key {
-    pub(crate) fn log(log: LocalLogNumber) -> Self {
+    pub(crate) fn log(log: LogNumber) -> Self {
         Self(log.0.to_be_bytes().to_vec())
     }
 
@@ -229,7 +229,7 @@ impl Key {
         self.then(&number.to_be_bytes())
     }
 
-    pub(crate) fn leaf(log: LocalLogNumber, index: LeafIndex) -> Self {
+    pub(crate) fn leaf(log: LogNumber, index: LeafIndex) -> Self {
         Self::log(log).then_number(index.0)
     }
 
@@ -237,7 +237,7 @@ impl Key {
         Self::bytes(hub.as_bytes())
     }
 
-    pub(crate) fn object(uuid: &ObjectUuid, version: ObjectVersion, log: LocalLogNumber, index: LeafIndex) -> Self {
+    pub(crate) fn object(uuid: &ObjectUuid, version: ObjectVersion, log: LogNumber, index: LeafIndex) -> Self {
         Self::bytes(uuid.as_bytes()).then_number(version.0).then(&log.0.to_be_bytes()).then_number(index.0)
     }
 }

@@ -42,7 +42,7 @@ pub struct NewSighting {
 /// The kind of row, stored as the first byte of the key.
 #[derive(Clone, Copy)]
 #[repr(u8)]
-enum SightingRowKind {
+enum RowKind {
     /// (event, reporter, time, sighting) -> content.
     Sighting = SIGHTING_ROW,
     /// Sighting -> (event, reporter, time, sighting).
@@ -51,10 +51,10 @@ enum SightingRowKind {
     Due = 2,
 }
 
-/// A key of [`SightingRowKind::Sighting`] without its first byte.
+/// A key of [`RowKind::Sighting`] without its first byte.
 type SightingRowKey = Vec<u8>;
 
-impl SightingRowKind {
+impl RowKind {
     fn key(self, rest: &[u8]) -> Key {
         Key::bytes(&[self as u8]).then(rest)
     }
@@ -88,7 +88,7 @@ impl Sightings {
             let name = &sighting.name;
             let place = sighting.place();
             if added.contains_key(&name.uuid)
-                || self.db.contains(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()))?
+                || self.db.contains(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?
             {
                 continue;
             }
@@ -105,9 +105,9 @@ impl Sightings {
                 }
             }
             added.insert(name.uuid, *name);
-            batch.put(Cf::Sighting, SightingRowKind::Sighting.key(&place), &sighting.sighting);
-            batch.put(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()), &place);
-            batch.put(Cf::Sighting, SightingRowKind::due(name), []);
+            batch.put(Cf::Sighting, RowKind::Sighting.key(&place), &sighting.sighting);
+            batch.put(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()), &place);
+            batch.put(Cf::Sighting, RowKind::due(name), []);
         }
         if !added.is_empty() {
             batch.commit()?;
@@ -119,51 +119,46 @@ impl Sightings {
 
     /// The keys of a reporter's sightings of one event, oldest first.
     fn places(&self, event: &ObjectUuid, reporter: &[u8; 16]) -> Result<BTreeSet<SightingRowKey>> {
-        let rows =
-            self.db.scan(Cf::Sighting, SightingRowKind::Sighting.key(event.as_bytes()).then(reporter).as_ref(), None);
+        let rows = self.db.scan(Cf::Sighting, RowKind::Sighting.key(event.as_bytes()).then(reporter).as_ref(), None);
         rows.map(|row| row.map(|(key, _)| key.get(1..).unwrap_or_default().to_vec())).collect()
     }
 
     /// The encoded sightings of an event.
     pub fn sightings(&self, event: &ObjectUuid) -> Result<Vec<Vec<u8>>> {
-        let rows = self.db.scan(Cf::Sighting, SightingRowKind::Sighting.key(event.as_bytes()).as_ref(), None);
+        let rows = self.db.scan(Cf::Sighting, RowKind::Sighting.key(event.as_bytes()).as_ref(), None);
         rows.map(|row| row.map(|(_, sighting)| sighting.into_vec())).collect()
     }
 
     /// One sighting.
     pub fn sighting(&self, name: &SightingName) -> Result<Option<Vec<u8>>> {
-        match self.db.get(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()))? {
-            Some(place) => self.db.get(Cf::Sighting, SightingRowKind::Sighting.key(&place)),
-            None => Ok(None),
-        }
+        let place = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?;
+        place.map_or(Ok(None), |place| self.db.get(Cf::Sighting, RowKind::Sighting.key(&place)))
     }
 
     /// Up to `limit` sighting names in UUID order, starting at `from`.
     pub fn sightings_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<SightingName>> {
-        let start = SightingRowKind::Place.key(from.as_bytes());
-        let rows = self.db.scan(Cf::Sighting, &[SightingRowKind::Place as u8], Some(start.as_ref())).take(limit);
+        let start = RowKind::Place.key(from.as_bytes());
+        let rows = self.db.scan(Cf::Sighting, &[RowKind::Place as u8], Some(start.as_ref())).take(limit);
         rows.map(|row| name_of(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Up to `limit` sightings that are not yet shared with other hubs, by event.
     pub fn sightings_due(&self, limit: usize) -> Result<Vec<SightingName>> {
-        let rows = self.db.scan(Cf::Sighting, &[SightingRowKind::Due as u8], None).take(limit);
+        let rows = self.db.scan(Cf::Sighting, &[RowKind::Due as u8], None).take(limit);
         let name = |key: &[u8]| name_of(key.get(1..)?);
         rows.map(|row| name(&row?.0).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Marks sightings as no longer due for sharing.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
-        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, SightingRowKind::due(name))))
+        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, RowKind::due(name))))
     }
 
     /// Deletes a sighting.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let place = self.db.get(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()))?;
-        let mut batch = self.db.batch();
-        place.iter().for_each(|place| forget(&mut batch, place));
-        batch.commit()?;
+        let place = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?;
+        self.db.write(|batch| place.iter().for_each(|place| forget(batch, place)))?;
         self.recent_sightings().record(name.event);
         Ok(())
     }
@@ -171,7 +166,7 @@ impl Sightings {
     /// [`Sightings::remove_sighting`], and rewrites the table files that have it.
     pub fn purge_sighting(&self, name: &SightingName) -> Result<()> {
         self.remove_sighting(name)?;
-        self.db.compact(Cf::Sighting, SightingRowKind::Sighting.key(name.event.as_bytes()).as_ref());
+        self.db.compact(Cf::Sighting, RowKind::Sighting.key(name.event.as_bytes()).as_ref());
         Ok(())
     }
 
@@ -179,7 +174,7 @@ impl Sightings {
     /// [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows).
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
         let commit = self.db.lock_commit();
-        let prefix = SightingRowKind::Sighting.key(event.as_bytes());
+        let prefix = RowKind::Sighting.key(event.as_bytes());
         let mut batch = self.db.batch();
         let mut found = false;
         for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
@@ -207,9 +202,8 @@ impl Sightings {
     pub fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
         let mut events = Vec::new();
         let mut from = Some(0_u128);
-        while let Some(start) = from.map(|from| SightingRowKind::Sighting.key(&from.to_be_bytes()))
-            && let Some(row) =
-                self.db.scan(Cf::Sighting, &[SightingRowKind::Sighting as u8], Some(start.as_ref())).next()
+        while let Some(start) = from.map(|from| RowKind::Sighting.key(&from.to_be_bytes()))
+            && let Some(row) = self.db.scan(Cf::Sighting, &[RowKind::Sighting as u8], Some(start.as_ref())).next()
         {
             let name = row?.0.get(1..).and_then(name_of).ok_or(StoreError::Inconsistent { what: "sighting" })?;
             from = u128::from_be_bytes(name.event.0).checked_add(1);
@@ -234,18 +228,16 @@ impl Sightings {
 }
 
 fn forget(batch: &mut Batch<'_>, place: &[u8]) {
-    batch.delete(Cf::Sighting, SightingRowKind::Sighting.key(place));
+    batch.delete(Cf::Sighting, RowKind::Sighting.key(place));
     if let Some(name) = name_of(place) {
-        batch.delete(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()));
-        batch.delete(Cf::Sighting, SightingRowKind::due(&name));
+        batch.delete(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()));
+        batch.delete(Cf::Sighting, RowKind::due(&name));
     }
 }
 
 /// The name in a key: it begins with the event and ends with the sighting.
 fn name_of(key: &[u8]) -> Option<SightingName> {
-    let event = key.first_chunk::<16>()?;
-    let uuid = key.last_chunk::<16>()?;
-    Some(SightingName { event: ObjectUuid(*event), uuid: ObjectUuid(*uuid) })
+    Some(SightingName { event: ObjectUuid(*key.first_chunk()?), uuid: ObjectUuid(*key.last_chunk()?) })
 }
 
 #[cfg(test)]

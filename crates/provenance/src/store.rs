@@ -72,15 +72,11 @@ impl Store {
             Arc::new(Catalog { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog_rows: 0.into() });
         let objects =
             Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
+        let queues = Queues { db: db.clone(), logs: logs.clone(), keys: keys.clone(), objects: objects.clone() };
         Ok(Self {
             envelopes: Arc::new(Envelopes { db: db.clone(), logs: logs.clone(), keys: keys.clone() }),
             cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone(), observer: OnceLock::new() }),
-            queues: Arc::new(Queues {
-                db: db.clone(),
-                logs: logs.clone(),
-                keys: keys.clone(),
-                objects: objects.clone(),
-            }),
+            queues: Arc::new(queues),
             sightings: Arc::new(Sightings { db: db.clone(), sighting_changes: Arc::default() }),
             policies: Arc::new(Policies { db: db.clone() }),
             logs,
@@ -98,15 +94,12 @@ impl Store {
     pub fn bind(&self, identity: &StoreIdentity) -> Result<()> {
         let _commit = self.db.lock_commit();
         match self.identity()? {
-            Some(bound) if bound.consortium != identity.consortium => {
-                return Err(StoreError::Foreign { what: "consortium" });
-            }
-            Some(bound) if bound.hub != identity.hub => return Err(StoreError::Foreign { what: "hub" }),
+            Some(bound) if bound.consortium != identity.consortium => Err(StoreError::Foreign { what: "consortium" }),
+            Some(bound) if bound.hub != identity.hub => Err(StoreError::Foreign { what: "hub" }),
             // Skip the write, so that a node can start on a full disk.
-            Some(bound) if bound.log == identity.log => return Ok(()),
-            _ => {}
+            Some(bound) if bound.log == identity.log => Ok(()),
+            _ => self.db.write(|batch| batch.put_row(Cf::Meta, IDENTITY_KEY, identity)),
         }
-        self.db.write(|batch| batch.put_row(Cf::Meta, Key::bytes(IDENTITY_KEY), identity))
     }
 
     /// Whom the directory belongs to, if it is bound.
@@ -172,9 +165,6 @@ impl Store {
     }
 
     /// [`DataKeys::open`] for either back end; with PostgreSQL, `dir` only appears in messages. A replica creates nothing.
-    ///
-    /// # Errors
-    /// As [`DataKeys::open`].
     pub fn open_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<DataKeys> {
         match self.db.databases() {
             Some(databases) => DataKeys::open_in(KeySlots::new(databases), dir, keys, name),
@@ -183,9 +173,6 @@ impl Store {
     }
 
     /// [`DataKeys::rewrap`] for either back end.
-    ///
-    /// # Errors
-    /// As [`DataKeys::rewrap`].
     pub fn rewrap_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
         match self.db.databases() {
             Some(databases) => DataKeys::rewrap_in(&KeySlots::new(databases), keys, name),
@@ -194,9 +181,6 @@ impl Store {
     }
 
     /// [`DataKeys::after_restore`] for either back end.
-    ///
-    /// # Errors
-    /// An error from `handle`, or an I/O error.
     pub fn after_restore(&self, dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
         let Some(databases) = self.db.databases() else { return DataKeys::after_restore(dir, handle) };
         let slots = KeySlots::new(databases);
@@ -208,9 +192,6 @@ impl Store {
     }
 
     /// [`Fence::open`] for either back end; with PostgreSQL, `dir` only appears in messages. [`crate::LogWriter`] calls this itself.
-    ///
-    /// # Errors
-    /// As [`Fence::open`].
     pub fn open_fence(&self, dir: &Path, origin: &Origin) -> Result<Fence> {
         match self.db.databases() {
             Some(databases) => Fence::open_in(&databases.main, dir, origin),

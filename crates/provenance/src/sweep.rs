@@ -21,10 +21,7 @@ impl Store {
             if !named.contains(&id) {
                 batch.delete_pieces(&id);
             }
-            stored = match prefix_end(id.as_ref()) {
-                Some(next) => self.pieces_from(&next)?,
-                None => None,
-            };
+            stored = prefix_end(id.as_ref()).map_or(Ok(None), |next| self.pieces_from(&next))?;
         }
         batch.commit_unsynced()
     }

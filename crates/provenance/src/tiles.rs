@@ -91,16 +91,14 @@ impl Store {
     /// Fails unless an earlier export is a prefix of this log, so that tiles of two histories are never mixed.
     fn check_earlier_export(&self, log: &LogId, checkpoint: &Path, head: &StoredHead) -> Result<()> {
         let Ok(note) = std::fs::read_to_string(checkpoint) else { return Ok(()) };
-        let earlier = SignedCheckpoint::claims(&note).ok().map(|(checkpoint, _)| checkpoint);
-        let continues = match &earlier {
-            Some(earlier)
-                if earlier.origin.as_str() == self.logs.log(log)?.origin && earlier.size <= head.head.size =>
-            {
-                self.logs.tree(log)?.frontier_at(earlier.size)?.root() == earlier.root
-            }
-            _ => false,
-        };
-        if continues { Ok(()) } else { Err(StoreError::Foreign { what: "log; export to an empty directory" }) }
+        if let Ok((earlier, _)) = SignedCheckpoint::claims(&note)
+            && earlier.origin.as_str() == self.logs.log(log)?.origin
+            && earlier.size <= head.head.size
+            && self.logs.tree(log)?.frontier_at(earlier.size)?.root() == earlier.root
+        {
+            return Ok(());
+        }
+        Err(StoreError::Foreign { what: "log; export to an empty directory" })
     }
 }
 

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 
 use crate::db::decode_row;
 use crate::erasure::{DataKeyId, DataKeys};
-use crate::error::{Result, StoreError};
+use crate::error::{Result, StoreError, if_readable};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number};
 use crate::store::Store;
 
 pub use self::UnreadableCounts as Unreadable; // former name
 
-/// Cursor that only the current key-encryption key decrypts. It is set once everything was decrypted under that key.
+/// Marks that a check has decrypted everything. It is encrypted itself, so a new key-encryption key invalidates it.
 const VERIFIED: &str = "data-keys/verified";
 /// Objects whose payloads are looked up together.
 const BATCH: usize = 256;
@@ -63,9 +63,6 @@ impl Store {
     }
 
     /// Like [`Store::find_unreadable`], but calls `keys_checked` before the much slower check of the payloads.
-    ///
-    /// # Errors
-    /// As [`Store::find_unreadable`].
     pub fn find_unreadable_in_passes(
         &self,
         go_on: impl Fn() -> bool,
@@ -165,10 +162,7 @@ impl Store {
             EncryptedItem::Object(object) => self.objects.read_payload(&object),
             EncryptedItem::Document(queue, number) => self.queues.read_document(queue, number),
         };
-        match read {
-            Err(error) if !error.is_of_one_payload() => Err(error),
-            _ => Ok(()),
-        }
+        if_readable(read).map(drop)
     }
 
     /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.

@@ -133,7 +133,7 @@ fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<O
         }
         compared = true;
     }
-    // Damaged segments are only replaced where intact ones show that these are the same keys.
+    // If every old segment is damaged, nothing shows that both directories hold the same keys, so keep the old ones.
     Ok(compared || !damaged)
 }
 

@@ -18,7 +18,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use aws_lc_rs::digest::SHA256;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::erasure::KEK;
@@ -162,8 +161,7 @@ impl BackupWriter<'_> {
 
     /// Adds a file of rows to the pool, unless it is already there.
     fn add_rows(&mut self, name: String, content: &[u8]) -> Result<()> {
-        let hash = aws_lc_rs::digest::digest(&SHA256, content);
-        let hash = hash.as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })?;
+        let hash = cresset_protocol::hash::sha256(&[content]);
         let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
         if !digest(&target).is_ok_and(|there| there == file.digest) {

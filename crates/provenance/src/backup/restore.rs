@@ -66,10 +66,8 @@ pub fn latest(directory: &Path) -> Result<(String, BackupManifest), RestoreError
     let folders = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut names: Vec<String> = folders.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort();
-    let newest = names.into_iter().rev().find_map(|name| {
-        let manifest = BackupManifest::read(&directory.join(&name))?;
-        Some((name, manifest))
-    });
+    let read = |name: String| BackupManifest::read(&directory.join(&name)).map(|manifest| (name, manifest));
+    let newest = names.into_iter().rev().find_map(read);
     newest.ok_or_else(|| RestoreError::Absent { directory: directory.to_owned() })
 }
 

@@ -68,7 +68,7 @@ impl Catalog {
         uuids.iter().zip(&rows).map(current).collect()
     }
 
-    /// The objects that the first `limit` records of a range of uuids belong to, with their current versions.
+    /// Reads up to `limit` records in a range of UUIDs, and returns each object among them with its current version.
     pub(super) fn currents_within(
         &self,
         from: &ObjectUuid,
@@ -154,7 +154,7 @@ fn counts(record: &ObjectRecord) -> bool {
     !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped)
 }
 
-/// Within a version, a withdrawal ranks highest, then the fullest view. A restored hub may hold several views of its own object.
+/// Orders an object's records by version. After a restore there can be ties: a withdrawn one wins, then the most complete.
 fn rank(record: &ObjectRecord) -> impl Ord + use<> {
     (record.object.version, record.standing == ObjectStatus::Withdrawn, record.units, record.object.index)
 }

@@ -11,7 +11,7 @@ use super::term::{OVERFLOW, Term, UNINDEXED};
 use crate::catalog::Catalog;
 use crate::db::{Batch, Db, decode_row};
 use crate::erasure::{DataKey, EncryptionContext};
-use crate::error::{Result, StoreError};
+use crate::error::{Result, StoreError, if_readable};
 use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
 
@@ -42,13 +42,7 @@ pub struct CatalogEntry {
 impl CatalogEntry {
     /// Creates an entry without terms. `modified` is the last change in seconds, and is raised to the object's version if lower.
     pub fn new(summary: Vec<u8>, modified: u64) -> Self {
-        Self {
-            terms: Vec::new(),
-            common: Vec::new(),
-            has_overflowed: false,
-            modified,
-            summary: Zeroizing::new(summary),
-        }
+        Self { terms: Vec::new(), common: Vec::new(), has_overflowed: false, modified, summary: summary.into() }
     }
 
     /// For [`Catalog::add_terms`]: makes a version unindexed, so that it matches every query until it gets a new entry.
@@ -71,7 +65,7 @@ impl CatalogEntry {
         }
     }
 
-    /// Adds a term that many objects have, and that is not a value. Objects that are stored together share a row for it.
+    /// Adds a frequent term, such as a tag; never an indicator value. Objects stored together share one index row for it.
     pub fn add_common(&mut self, term: Term) {
         self.add(term);
         if self.common.len() <= runs::TERMS_MAX {
@@ -262,11 +256,8 @@ impl Catalog {
             return Ok(Some(VersionDetails::take(&mut record.clone())));
         };
         let context = details_context(&record.object);
-        match self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.stored(id)?, &context, &sealed)) {
-            Ok(plain) => decode_row(Cf::Summary, &plain).map(Some),
-            Err(error) if error.is_of_one_payload() => Ok(None),
-            Err(error) => Err(error),
-        }
+        let plain = self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.stored(id)?, &context, &sealed));
+        if_readable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
     }
 
     /// The details and data key of each version, in two reads. On `None`, call [`Catalog::details`] to learn the cause.
@@ -285,9 +276,6 @@ impl Catalog {
     }
 
     /// [`Catalog::details`] of a version whose record is not at hand.
-    ///
-    /// # Errors
-    /// As [`Catalog::details`].
     pub fn details_of(&self, object: &ObjectRef) -> Result<Option<VersionDetails>> {
         let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
         record.map_or(Ok(None), |record| self.details(&record))
@@ -382,11 +370,9 @@ impl Catalog {
         // The row of a large object takes megabytes.
         for together in records.chunk_by(|a, b| a.units.max(b.units) <= BATCHED_UNITS_MAX) {
             let keys = together.iter().map(|record| Ok(row_key(TERMS_ROW, &self.logs.object_key(&record.object)?)));
-            for row in self.db.get_many(Cf::Summary, &keys.collect::<Result<Vec<_>>>()?)? {
-                matches.push(
-                    row.is_none_or(|row| groups.iter().all(|terms| terms.iter().any(|term| has_term(&row, *term)))),
-                );
-            }
+            let rows = self.db.get_many(Cf::Summary, &keys.collect::<Result<Vec<_>>>()?)?;
+            let has_all = |row: Vec<u8>| groups.iter().all(|terms| terms.iter().any(|term| has_term(&row, *term)));
+            matches.extend(rows.into_iter().map(|row| row.is_none_or(has_all)));
         }
         Ok(records.into_iter().zip(matches).filter_map(|(record, is_match)| is_match.then_some(record)).collect())
     }
@@ -432,12 +418,8 @@ fn has_term(row: &[u8], term: Term) -> bool {
 
 /// Omits the leaf index, which is not yet known when this hub's own object is encrypted.
 fn details_context(object: &ObjectRef) -> EncryptionContext {
-    EncryptionContext::new(&[
-        b"details",
-        object.uuid.as_bytes(),
-        &object.version.0.to_be_bytes(),
-        object.log.as_bytes(),
-    ])
+    let ObjectRef { uuid, version, log, .. } = object;
+    EncryptionContext::new(&[b"details", uuid.as_bytes(), &version.0.to_be_bytes(), log.as_bytes()])
 }
 
 #[cfg(test)]

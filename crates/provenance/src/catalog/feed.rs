@@ -183,16 +183,14 @@ impl Catalog {
         Ok(Page { items, next, more })
     }
 
-    /// Leaves out a version that moved to another leaf, which has a later entry.
+    /// Loads each entry's object record. Skips a version that was moved to another leaf, because a later entry reports it.
     fn with_records(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
         let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
         let records = self.with_fork_statuses(records.collect::<Result<_>>()?)?;
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
-        present
-            .zip(records)
-            .map(|(it, record)| Ok(Change { cursor: Cursor(it.number), kind: it.kind()?, record }))
-            .collect()
+        let pairs = present.zip(records);
+        pairs.map(|(it, record)| Ok(Change { cursor: Cursor(it.number), kind: it.kind()?, record })).collect()
     }
 
     /// The position after the newest change.

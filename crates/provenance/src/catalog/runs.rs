@@ -19,7 +19,7 @@ pub(super) const TERMS_MAX: usize = 512;
 /// Smaller sets are stored as single postings, which can be read in uuid order.
 const POSTINGS_MIN: usize = 4;
 
-/// Not a multiple of a term's length, so a row of terms shows whether it ends with one.
+/// Identifies a batch. Terms have 8 bytes and this has 12, so the length of a row of terms shows whether an id is appended.
 pub(super) type RunId = [u8; 12];
 
 /// The runs of up to [`OBJECTS_MAX`] objects.

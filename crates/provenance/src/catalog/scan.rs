@@ -99,15 +99,8 @@ impl Catalog {
             groups.push(PostingGroup::of_terms(self, terms)?);
         }
         let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(*query.uuids.start());
-        Ok(CatalogScan {
-            catalog: self,
-            query,
-            groups,
-            next,
-            batch: FIRST_BATCH,
-            ready: VecDeque::new(),
-            read_at: Instant::now(),
-        })
+        let read_at = Instant::now();
+        Ok(CatalogScan { catalog: self, query, groups, next, batch: FIRST_BATCH, ready: VecDeque::new(), read_at })
     }
 
     /// Whether a version meets the conditions of a query other than its terms.
@@ -159,7 +152,7 @@ impl CatalogScan<'_> {
         Ok(())
     }
 
-    /// A batch of the objects that every complete group has, and where the next one begins.
+    /// The next batch of objects that are in all fully read posting groups, and the UUID at which to continue.
     fn candidates(&mut self, from: ObjectUuid) -> Result<(Vec<CurrentVersion>, Option<ObjectUuid>)> {
         if self.groups.iter().all(PostingGroup::is_open) {
             let found = self.catalog.currents_within(&from, self.query.uuids.end(), self.batch)?;

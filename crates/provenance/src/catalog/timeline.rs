@@ -173,16 +173,11 @@ impl TimeScan<'_> {
         };
         let mut positions = Vec::new();
         let mut keys = 0;
-        let mut has_ended = false;
         while positions.len() < limit && keys < KEYS_AT_ONCE {
-            let position = match rows.next().transpose()? {
-                Some((key, _)) => {
-                    Some(TimePosition::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?)
-                }
-                None => None,
-            };
+            let position = rows.next().transpose()?.map(|(key, _)| TimePosition::of_key(&key));
+            let position = position.map(|it| it.ok_or(StoreError::Inconsistent { what: "time index" })).transpose()?;
             let Some(position) = position.filter(|it| self.query.stored.contains(&it.stored.0)) else {
-                has_ended = true;
+                self.plan = ScanPlan::Sorted(Vec::new().into_iter());
                 break;
             };
             keys += 1;
@@ -194,9 +189,6 @@ impl TimeScan<'_> {
         }
         self.catalog.count_catalog_rows(keys);
         self.walked += keys;
-        if has_ended {
-            self.plan = ScanPlan::Sorted(Vec::new().into_iter());
-        }
         Ok(Some(positions))
     }
 

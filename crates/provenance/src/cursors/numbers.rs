@@ -56,10 +56,7 @@ impl Cursors {
                 let number = candidate(uuid, attempt);
                 let stored =
                     if attempt == 0 { first.take().map(owner).transpose()? } else { self.number_owner(number)? };
-                let owner = match stored {
-                    Some(owner) => owner,
-                    None => *claims.new.entry(number).or_insert(*uuid),
-                };
+                let owner = stored.unwrap_or_else(|| *claims.new.entry(number).or_insert(*uuid));
                 if owner == *uuid {
                     claims.displaced.extend((attempt > 0).then_some((*uuid, number)));
                     break;

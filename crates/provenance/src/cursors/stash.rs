@@ -27,7 +27,7 @@ impl Cursors {
     /// An I/O or database error; the call can be repeated.
     pub fn discard_stashed(&self, name: &str) -> Result<()> {
         let Some(row) = self.cursor(name)? else { return Ok(()) };
-        // After a loss of `erase/`, the number may be that of another object's key.
+        // Destroy the key only if it decrypts this content: after a loss of `erase/`, its id may belong to another object.
         if let Some((key, ciphertext)) = split(&row)
             && self.keys.data_keys()?.decrypt_own(key, name.as_bytes(), ciphertext)?.is_some()
         {

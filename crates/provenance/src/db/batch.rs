@@ -20,6 +20,8 @@ pub(crate) struct Batch<'a> {
     /// Pieces that a row of this batch refers to.
     named: Vec<Arc<PiecesGuard>>,
     deletes_pieces: bool,
+    /// The next free number of each counter that this batch has advanced.
+    pub(super) counters: BTreeMap<&'static str, u64>,
     /// The last change feed entry that this batch adds.
     pub(crate) last_change: Option<ChangePosition>,
     /// Keys of deleted catalog entries, tracked because a batch cannot read its own writes.
@@ -53,6 +55,7 @@ impl Db {
             rows: 0,
             named: Vec::new(),
             deletes_pieces: false,
+            counters: BTreeMap::new(),
             last_change: None,
             deleted_entries: BTreeSet::new(),
             rewritten_runs: BTreeMap::new(),
@@ -144,9 +147,8 @@ impl<'a> Batch<'a> {
     }
 
     fn write(self, commit: CommitMode) -> Result<()> {
-        let rows = self.rows;
         let bytes = self.bytes();
-        let Self { db, writes, named, deletes_pieces, last_change, .. } = self;
+        let Self { db, writes, rows, named, deletes_pieces, last_change, .. } = self;
         let name_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
         let written = match writes {
             BackendBatch::Embedded(rocks, writes) => rocks.ensure_room(commit).and_then(|()| {

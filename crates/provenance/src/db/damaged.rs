@@ -91,9 +91,7 @@ pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<Fil
 /// Replaces the database with a copy of its readable rows. Returns the new path of the damaged database.
 fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
     let copy = path.with_extension("copy");
-    if copy.exists() {
-        std::fs::remove_dir_all(&copy).map_err(StoreError::io(&copy))?;
-    }
+    crate::files::remove(&copy)?;
     DamagedDb::open(path, options)?.copy_to(&Db::open(&copy, options)?)?;
     let io = |error: rustix::io::Errno| StoreError::io(path)(error.into());
     // Swap atomically: a node that starts without a database would assume that it is a new hub.

@@ -27,12 +27,9 @@ impl RocksBackend {
     pub(super) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
         let db_options = options::strict(options);
         // Families of a newer schema must not make opening fail before the schema version can be read.
-        let known: Vec<_> = Cf::ALL.iter().map(|cf| cf.name()).collect();
-        let newer = DB::list_cf(&db_options, path)
-            .unwrap_or_default()
-            .into_iter()
-            .filter(|name| name != "default" && !known.contains(&name.as_str()));
-        let newer = newer.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
+        let mut newer = DB::list_cf(&db_options, path).unwrap_or_default();
+        newer.retain(|name| name != "default" && Cf::ALL.iter().all(|cf| cf.name() != name.as_str()));
+        let newer = newer.into_iter().map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
         let families = options::families(options).into_iter().chain(newer);
         let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify(&e, path))?;
         Ok(Self { inner, path: path.to_owned(), reserve_bytes: options.reserve_bytes })

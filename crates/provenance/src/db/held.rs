@@ -79,17 +79,17 @@ impl Batch<'_> {
     pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &StoredBytes) -> Result<()> {
         let large = large_key(cf, &key)?;
         let former: Option<PiecesRef> =
-            if self.without_pieces.contains(large.as_ref()) { None } else { self.db().get_row(Cf::Large, large)? };
+            if self.without_pieces.contains(large.as_ref()) { None } else { self.db().get_row(Cf::Large, &large)? };
         match held {
             StoredBytes::Whole(bytes) => {
                 self.put(cf, &key, bytes);
                 if former.is_some() {
-                    self.delete(Cf::Large, large_key(cf, &key)?);
+                    self.delete(Cf::Large, large);
                 }
             }
             StoredBytes::Pieces(pieces) => {
                 self.delete(cf, &key);
-                self.put_row(Cf::Large, large_key(cf, &key)?, pieces);
+                self.put_row(Cf::Large, large, pieces);
                 self.names(pieces);
             }
         }

@@ -29,13 +29,11 @@ impl Db {
     }
 
     pub(crate) fn set_move_state(&self, state: Option<MigrationMarker>) -> Result<()> {
-        let mut batch = self.batch();
-        match state {
+        self.write(|batch| match state {
             Some(MigrationMarker::Arriving(id)) => batch.put(Cf::Meta, MOVE_KEY, [[0].as_slice(), &id].concat()),
             Some(MigrationMarker::Left(id)) => batch.put(Cf::Meta, MOVE_KEY, [[1].as_slice(), &id].concat()),
             None => batch.delete(Cf::Meta, MOVE_KEY),
-        }
-        batch.commit()
+        })
     }
 
     pub(crate) fn refuse_if_moved(&self) -> Result<()> {

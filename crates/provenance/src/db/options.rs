@@ -40,7 +40,7 @@ const CACHE_SHARD_BITS: i32 = 1;
 const ARENA_BLOCK_BYTES: usize = 64 << 10;
 /// Share of a memtable for its filter. Nearly every lookup on the write path is for a key that is not there.
 const MEMTABLE_FILTER_RATIO: f64 = 0.01;
-/// The newest format whose block checksums are those of the blocks alone, which `crate::rot` relies on.
+/// In newer table formats, a checksum also depends on the block's position, so `crate::rot` could not use it to correct a byte.
 const TABLE_FORMAT: i32 = 5;
 
 /// Options for normal operation, which fail on corruption.
@@ -122,11 +122,8 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
         // A value's pieces have their own blob files and are deleted together, so no garbage collection is needed.
         family.set_enable_blob_gc(cf != Cf::Piece);
         family.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
-        family.set_blob_compression_type(if cf == Cf::Audit {
-            DBCompressionType::Zstd
-        } else {
-            DBCompressionType::None
-        });
+        let compression = if cf == Cf::Audit { DBCompressionType::Zstd } else { DBCompressionType::None };
+        family.set_blob_compression_type(compression);
     }
     family
 }

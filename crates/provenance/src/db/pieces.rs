@@ -93,9 +93,7 @@ impl Drop for PiecesGuard {
         if !self.is_deleted_on_drop.load(Ordering::Relaxed) {
             return;
         }
-        let mut batch = self.db.batch();
-        batch.delete_pieces(&self.id);
-        if let Err(error) = batch.commit_unsynced() {
+        if let Err(error) = self.db.write_unsynced(|batch| batch.delete_pieces(&self.id)) {
             tracing::debug!(%error, "cannot delete unused pieces; they are removed at the next start");
         }
     }
@@ -103,7 +101,7 @@ impl Drop for PiecesGuard {
 
 impl std::fmt::Debug for PiecesGuard {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Loose").field(&self.id).finish()
+        f.debug_tuple("PiecesGuard").field(&self.id).finish()
     }
 }
 

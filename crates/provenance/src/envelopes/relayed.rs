@@ -11,10 +11,10 @@ use minicbor::{Decode, Encode};
 
 use super::{EnvelopeRetention, Envelopes, StatusRow};
 use crate::db::{Batch, Row, StoredBytes, decode_row};
-use crate::error::{Result, StoreError};
+use crate::error::{Result, StoreError, if_readable};
 use crate::objects::{EnvelopeKey, payload_context};
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 
 /// First byte of the keys of [`Cf::EnvelopeExpiry`] that list the derived envelopes of one batch. Other keys start with a time.
 const RUN: u8 = 0xff;
@@ -53,7 +53,7 @@ impl Envelopes {
             let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
             let is_kept = match row.map(|row| row.holding) {
                 None => false,
-                // An earlier source is the object that this batch replaces.
+                // Only stored bytes count here: this batch replaces the object that the envelope was re-encrypted from.
                 Some(EnvelopeRetention::Foreign) if source.is_some() => self.db.holds(Cf::Envelope, digest)?,
                 Some(EnvelopeRetention::Foreign) => self.holds_envelope(&digest)?,
                 Some(_) => true,
@@ -85,14 +85,13 @@ impl Envelopes {
         let Some(source) = row.and_then(|row| row.source) else { return Ok(None) };
         match self.derive_from(digest, &source) {
             Err(StoreError::Gap { .. } | StoreError::OutOfRange { .. }) => Ok(None),
-            Err(error) if error.is_of_one_payload() => Ok(None),
-            bytes => bytes,
+            bytes => if_readable(bytes).map(Option::flatten),
         }
     }
 
     fn derive_from(&self, digest: &HeaderDigest, source: &EnvelopeSourceLeaf) -> Result<Option<Vec<u8>>> {
         let identity = self.db.get_row::<StoreIdentity>(Cf::Meta, IDENTITY_KEY)?;
-        let Some((identity, log)) = identity.zip(self.logs.id_of(LocalLogNumber(source.log))) else { return Ok(None) };
+        let Some((identity, log)) = identity.zip(self.logs.id_of(LogNumber(source.log))) else { return Ok(None) };
         let wire = self.logs.entry(&log, source.index)?.header.unwrap_or_default();
         let header = EnvelopeHeader::from_wire(&wire, &identity.consortium, &log).ok();
         let header = header.filter(|header| header.digest() == *digest);

@@ -12,7 +12,7 @@ use super::context::{CiphertextLayout, PlaintextEncoding};
 use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, damaged, open, seal};
 use crate::error::Result;
 
-/// A key encrypts one secret, so the nonce of a whole one may be constant.
+/// The nonce for a secret that is not split into pieces. It may be constant, because each key encrypts only one secret.
 const WHOLE_NONCE: [u8; NONCE_LEN] = [0; NONCE_LEN];
 /// For the key of the envelope that the secret came in. The nonces of pieces start with zeroes.
 const ENVELOPE_KEY_NONCE: [u8; NONCE_LEN] = [0xff; NONCE_LEN];
@@ -99,6 +99,6 @@ impl DataKeys {
     /// # Errors
     /// As [`DataKeys::decrypt`].
     pub(crate) fn stored_piece_cipher(&self, id: DataKeyId, context: &EncryptionContext) -> Result<PieceCipher> {
-        Ok(PieceCipher { key: self.cipher(id)?, context: context.clone(), keys: self.dir.clone() })
+        self.piece_cipher(&self.stored(id)?, context)
     }
 }

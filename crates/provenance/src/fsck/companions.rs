@@ -17,14 +17,14 @@ use crate::large::CiphertextReader;
 use crate::logs::leaf_index::{by_hash, by_header, log_of_header_key};
 use crate::objects::PayloadReader;
 use crate::record::{EncryptedItem, ObjectRecord};
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 
 /// The index rows and log sizes implied by the leaves.
 #[derive(Default)]
 pub(super) struct ExpectedIndexes {
     pub(super) indexes: IndexChecksum,
-    pub(super) extents: BTreeMap<LocalLogNumber, u64>,
+    pub(super) extents: BTreeMap<LogNumber, u64>,
 }
 
 /// An order-independent checksum of a set of index rows.
@@ -35,14 +35,14 @@ pub(super) struct IndexChecksum {
 }
 
 impl IndexChecksum {
-    pub(super) fn add(&mut self, log: LocalLogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
+    pub(super) fn add(&mut self, log: LogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
         self.add_hash(log, index, &leaf.hash());
         if has_header {
             self.row(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index).as_ref());
         }
     }
 
-    pub(super) fn add_hash(&mut self, log: LocalLogNumber, index: LeafIndex, hash: &NodeHash) {
+    pub(super) fn add_hash(&mut self, log: LogNumber, index: LeafIndex, hash: &NodeHash) {
         self.row(Cf::LeafByHash, by_hash(log, hash.as_bytes(), index).as_ref());
     }
 
@@ -55,14 +55,9 @@ impl IndexChecksum {
     }
 }
 
-pub(super) fn check(
-    store: &Store,
-    plan: &FsckOptions<'_>,
-    expected: &ExpectedIndexes,
-    report: &mut FsckReport,
-) -> Result<()> {
+pub(super) fn check(store: &Store, plan: &FsckOptions<'_>, expected: &ExpectedIndexes, report: &mut FsckReport) {
     if indexes(store, expected).is_none_or(|found| found != expected.indexes) {
-        report.add(wrong_index());
+        report.add(WRONG_INDEX);
     }
     envelopes(store, plan, report);
     objects(store, plan, report);
@@ -75,18 +70,9 @@ pub(super) fn check(
             report.add(StoreFinding::rows(cf.name(), &fault));
         }
     }
-    Ok(())
 }
 
-fn wrong_index() -> StoreFinding {
-    StoreFinding {
-        log: None,
-        part: StorePart::Indexes,
-        range: None,
-        fault: DamageKind::Wrong,
-        remedy: RepairAction::Compute,
-    }
-}
+const WRONG_INDEX: StoreFinding = StoreFinding::new(StorePart::Indexes, DamageKind::Wrong, RepairAction::Compute);
 
 /// Column families that have a dedicated check.
 const LOOKED_AT: [Cf; 13] = [
@@ -112,7 +98,7 @@ fn indexes(store: &Store, expected: &ExpectedIndexes) -> Option<IndexChecksum> {
         for row in store.db.scan(cf, &[], None) {
             let (key, _) = row.ok()?;
             let log = if cf == Cf::LeafByHash { key.first_chunk::<4>().copied() } else { log_of_header_key(&key) };
-            let log = LocalLogNumber(u32::from_be_bytes(log?));
+            let log = LogNumber(u32::from_be_bytes(log?));
             if expected.extents.get(&log).is_none_or(|extent| last_number(&key) < Some(*extent)) {
                 found.row(cf, &key);
             }
@@ -136,7 +122,7 @@ fn envelopes(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
         }
         report.envelopes += 1;
         (plan.progress)(FsckProgress { part: "envelopes", done: report.envelopes, total: None });
-        // Checked with its object. If that was erased, the envelope is not missing: receiving it again would bring the object back.
+        // This envelope is re-encrypted from its object, which is checked separately. Fetching it again could undo an erasure.
         if standing.source.is_some() {
             continue;
         }
@@ -196,7 +182,7 @@ fn objects(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
         let Some(id) = record.data_key else { continue };
         if is_catalog_sound && lacks_entry(store, &key) {
             is_catalog_sound = false;
-            report.add(wrong_index());
+            report.add(WRONG_INDEX);
         }
         // Decrypt the payload if data keys are attached. Otherwise only check that it exists.
         let checked = if store.keys.data_keys().is_ok() {

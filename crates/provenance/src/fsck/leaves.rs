@@ -17,7 +17,7 @@ use crate::error::{Result, StoreError};
 use crate::logs::bundles::{BUNDLE_LEAVES, StoredRow};
 use crate::logs::tree::{EdgeTiles, hashes_in_tree, stored_tile};
 use crate::logs::{LogRecord, StoredHead};
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 
 /// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
@@ -29,15 +29,14 @@ pub(super) fn check(
     record: &LogRecord,
     report: &mut FsckReport,
     beside: &mut ExpectedIndexes,
-) -> Result<()> {
-    let number = LocalLogNumber(record.number);
-    let is_own = record.id == plan.own;
+) {
+    let number = LogNumber(record.number);
     let mut check = LogChecker {
         store,
         plan,
         record,
         number,
-        is_own,
+        is_own: record.id == plan.own,
         heads: BTreeMap::new(),
         frontier: Frontier::new(),
         edges: EdgeTiles::default(),
@@ -54,16 +53,15 @@ pub(super) fn check(
     check.beside.extents.insert(number, extent);
     for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
         if !check.bundle(first..extent.min(first + BUNDLE_LEAVES)) {
-            return Ok(());
+            return;
         }
         (plan.progress)(FsckProgress { part: &record.origin, done: check.frontier.size().0, total: Some(extent) });
     }
     check.end(edges);
-    Ok(())
 }
 
 /// The apparent size of a log: the largest one implied by its bundles, tail or edges.
-pub(super) fn extent(store: &Store, number: LocalLogNumber) -> u64 {
+pub(super) fn extent(store: &Store, number: LogNumber) -> u64 {
     let last = |cf| store.db.last_key(cf, Key::log(number).as_ref()).ok().flatten().and_then(|key| last_number(&key));
     let bundles = last(Cf::Bundle).map_or(0, |bundle| (bundle + 1) * BUNDLE_LEAVES);
     let tail = last(Cf::Tail).map_or(0, |index| index + 1);
@@ -75,7 +73,7 @@ struct LogChecker<'a> {
     store: &'a Store,
     plan: &'a FsckOptions<'a>,
     record: &'a LogRecord,
-    number: LocalLogNumber,
+    number: LogNumber,
     is_own: bool,
     heads: BTreeMap<u64, StoredHead>,
     frontier: Frontier,
@@ -92,54 +90,40 @@ impl LogChecker<'_> {
     }
 
     fn read_heads(&mut self) {
-        let mut faults = Vec::new();
         for row in self.store.db.scan(Cf::Checkpoint, Key::log(self.number).as_ref(), None) {
-            let head = row.and_then(|(_, value)| decode_row::<StoredHead>(Cf::Checkpoint, &value));
-            match head {
+            match row.and_then(|(_, value)| decode_row::<StoredHead>(Cf::Checkpoint, &value)) {
                 Ok(head) if note_matches_head(&head) => drop(self.heads.insert(head.head.size.0, head)),
-                Ok(_) => faults.push(DamageKind::Wrong),
-                Err(fault) => faults.push(DamageKind::of(&fault)),
+                Ok(_) => self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
+                Err(fault) => self.find(StorePart::Heads, None, DamageKind::of(&fault), RepairAction::Compute),
             }
-        }
-        for fault in faults {
-            self.find(StorePart::Heads, None, fault, RepairAction::Compute);
         }
     }
 
     /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.
     fn bundle(&mut self, range: Range<u64>) -> bool {
-        let mut is_readable = true;
-        let hashes = match self.store.logs.stored_rows(self.number, range.clone()) {
+        let fault = match self.store.logs.stored_rows(self.number, range.clone()) {
             Ok(rows) => {
                 let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
                 self.entries(&range, rows);
-                hashes
+                return self.tree(hashes, true);
             }
-            Err(fault) => {
-                let fault = DamageKind::of(&fault);
-                let is_full = range.end - range.start == BUNDLE_LEAVES;
-                // Peers only have the leaves that this hub has signed.
-                let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
-                let signed = self.heads.last_key_value().map_or(0, |(size, _)| *size).max(newest);
-                let is_elsewhere = is_full && (!self.is_own || range.end <= signed);
-                match hashes_in_tree(&self.store.db, self.number, &range).filter(|_| is_elsewhere) {
-                    Some(hashes) => {
-                        for (index, hash) in (range.start..).zip(&hashes) {
-                            self.beside.indexes.add_hash(self.number, LeafIndex(index), hash);
-                        }
-                        self.find(StorePart::Leaves, Some(range.clone()), fault, RepairAction::Fetch);
-                        is_readable = false;
-                        hashes
-                    }
-                    None => {
-                        let remedy = self.cut_back(range.start);
-                        self.find(StorePart::Leaves, Some(range), fault, remedy);
-                        return false;
-                    }
-                }
-            }
+            Err(fault) => DamageKind::of(&fault),
         };
-        self.tree(hashes, is_readable)
+        let is_full = range.end - range.start == BUNDLE_LEAVES;
+        // Peers only have the leaves that this hub has signed.
+        let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
+        let signed = self.heads.last_key_value().map_or(0, |(size, _)| *size).max(newest);
+        let is_elsewhere = is_full && (!self.is_own || range.end <= signed);
+        let Some(hashes) = hashes_in_tree(&self.store.db, self.number, &range).filter(|_| is_elsewhere) else {
+            let remedy = self.cut_back(range.start);
+            self.find(StorePart::Leaves, Some(range), fault, remedy);
+            return false;
+        };
+        for (index, hash) in (range.start..).zip(&hashes) {
+            self.beside.indexes.add_hash(self.number, LeafIndex(index), hash);
+        }
+        self.find(StorePart::Leaves, Some(range), fault, RepairAction::Fetch);
+        self.tree(hashes, false)
     }
 
     /// Checks leaves against their headers, openings and audit parts.
@@ -167,11 +151,8 @@ impl LogChecker<'_> {
             let entry = Entry { leaf, header: row.header, opening: opening.filter(|_| is_public).cloned() };
             let missing = is_public && entry.opening.is_none();
             if entry.check(&self.plan.consortium, &self.record.id).is_err() {
-                let (part, fault) = if missing {
-                    (StorePart::Openings, DamageKind::Missing)
-                } else {
-                    (StorePart::Leaves, DamageKind::Wrong)
-                };
+                let part = if missing { StorePart::Openings } else { StorePart::Leaves };
+                let fault = if missing { DamageKind::Missing } else { DamageKind::Wrong };
                 self.find(part, Some(index..index + 1), fault, RepairAction::Fetch);
             }
         }
@@ -222,10 +203,8 @@ impl LogChecker<'_> {
         let mut wrong_tiles = false;
         for hash in hashes {
             self.frontier.append(hash);
-            let store = self.store;
-            let number = self.number;
             self.edges.push(hash, &mut |level, tile, hashes| {
-                let stored = stored_tile(&store.db, number, level, tile);
+                let stored = stored_tile(&self.store.db, self.number, level, tile);
                 wrong_tiles |= !stored.is_ok_and(|stored| stored.is_some_and(|stored| stored == hashes));
             });
             let size = self.frontier.size();
@@ -268,17 +247,10 @@ impl LogChecker<'_> {
             Ok(_) => self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
             Err(fault) => self.find(StorePart::Heads, None, DamageKind::of(fault), RepairAction::Compute),
         }
-        if let Some(head) = &largest
-            && !(self.plan.is_signed)(&self.record.id, head)
-        {
-            self.find(
-                StorePart::Heads,
-                Some(head.head.size.0..head.head.size.0),
-                DamageKind::Wrong,
-                RepairAction::Compute,
-            );
+        let signed = largest.as_ref().map_or(TreeSize(0), |head| head.head.size);
+        if largest.is_some_and(|head| !(self.plan.is_signed)(&self.record.id, &head)) {
+            self.find(StorePart::Heads, Some(signed.0..signed.0), DamageKind::Wrong, RepairAction::Compute);
         }
-        let signed = largest.map_or(TreeSize(0), |head| head.head.size);
         if self.is_own && signed > size {
             let remedy = self.cut_back(size.0);
             self.find(StorePart::Leaves, Some(size.0..signed.0), DamageKind::Missing, remedy);

@@ -50,9 +50,6 @@ impl Store {
     /// Checks the whole store. Damage is reported as a finding, not as an error.
     ///
     /// Safe while the writer is running. Leaves appended during the check are skipped.
-    ///
-    /// # Errors
-    /// Fails only if the check cannot run at all.
     pub fn fsck(&self, plan: &FsckOptions<'_>) -> Result<FsckReport> {
         let mut report = FsckReport::default();
         let mut beside = companions::ExpectedIndexes::default();
@@ -64,12 +61,10 @@ impl Store {
             }
         };
         for record in &records {
-            leaves::check(self, plan, record, &mut report, &mut beside)?;
+            leaves::check(self, plan, record, &mut report, &mut beside);
         }
-        companions::check(self, plan, &beside, &mut report)?;
-        report
-            .findings
-            .sort_by_key(|finding| (finding.log, finding.part, finding.range.as_ref().map(|range| range.start)));
+        companions::check(self, plan, &beside, &mut report);
+        report.findings.sort_by_key(|found| (found.log, found.part, found.range.as_ref().map(|range| range.start)));
         Ok(report)
     }
 }

@@ -20,7 +20,7 @@ use crate::logs::tree::{EdgeTiles, hashes_in_tree, put_tile};
 use crate::logs::{HEAD_SIGNED, LogRecord, Logs, StoredHead};
 use crate::own_log::{PendingRow, pending_key};
 use crate::restored::OWN_LOG_LOST;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 
 const BUNDLES_PER_BATCH: u64 = 64;
@@ -30,7 +30,7 @@ const NUMBERS_SKIPPED: u64 = 1 << 40;
 impl Store {
     /// Marks bundles to be fetched. Leaves that are wrong are dropped at once; where only openings are missing, the leaves
     /// stay.
-    pub(super) fn open_gaps(&self, log: LocalLogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
+    pub(super) fn open_gaps(&self, log: LogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
         let mut batch = self.db.batch();
         for bundle in range.start / BUNDLE_LEAVES..range.end.div_ceil(BUNDLE_LEAVES) {
             let key = Key::log(log).then_number(bundle);
@@ -43,7 +43,7 @@ impl Store {
     }
 
     /// Drops the leaves from `size` on. Openings stay: they are the same when the leaves come back.
-    pub(super) fn cut_back(&self, log: LocalLogNumber, size: TreeSize) -> Result<()> {
+    pub(super) fn cut_back(&self, log: LogNumber, size: TreeSize) -> Result<()> {
         let prefix = Key::log(log);
         let bundle = size.0 / BUNDLE_LEAVES;
         let kept = self.logs.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
@@ -60,7 +60,7 @@ impl Store {
     }
 
     /// Leaves on disk, gaps included.
-    pub(super) fn stored_leaf_count(&self, log: LocalLogNumber) -> Result<u64> {
+    pub(super) fn stored_leaf_count(&self, log: LogNumber) -> Result<u64> {
         let last =
             |cf| Ok::<_, StoreError>(self.db.last_key(cf, Key::log(log).as_ref())?.and_then(|key| last_number(&key)));
         // The tail follows all full bundles. A gap in the tail only concerns openings, so it does not affect the count.
@@ -71,7 +71,7 @@ impl Store {
     }
 
     /// Writes tiles and edges from the leaves; for a gap, from the hashes that the old tile still has.
-    pub(super) fn compute_tree(&self, log: LocalLogNumber) -> Result<()> {
+    pub(super) fn compute_tree(&self, log: LogNumber) -> Result<()> {
         let size = self.stored_leaf_count(log)?;
         let mut edges = EdgeTiles::default();
         let mut batch = self.db.batch();
@@ -92,7 +92,7 @@ impl Store {
         Ok(())
     }
 
-    fn hashes(&self, log: LocalLogNumber, range: &Range<u64>) -> Result<Vec<NodeHash>> {
+    fn hashes(&self, log: LogNumber, range: &Range<u64>) -> Result<Vec<NodeHash>> {
         match self.logs.stored_rows(log, range.clone()) {
             Ok(rows) => Ok(rows.iter().map(|row| row.leaf.hash()).collect()),
             Err(fault) => hashes_in_tree(&self.db, log, range).ok_or(fault),
@@ -100,7 +100,7 @@ impl Store {
     }
 
     /// Deletes damaged checkpoints and makes the largest signed one the head, even if its leaves are missing. Returns its size.
-    pub(super) fn compute_notes(&self, log: LocalLogNumber, plan: &FsckOptions<'_>) -> Result<TreeSize> {
+    pub(super) fn compute_notes(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<TreeSize> {
         let prefix = Key::log(log);
         let Some(id) = self.logs.id_of(log) else { return Ok(TreeSize(0)) };
         let newest = self.db.get_row::<StoredHead>(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)).ok().flatten();
@@ -130,7 +130,7 @@ impl Store {
     }
 
     /// Recomputes the pending head of this hub's log, unless the stored one matches the tree.
-    pub(super) fn compute_pending(&self, log: LocalLogNumber, signed: TreeSize) -> Result<()> {
+    pub(super) fn compute_pending(&self, log: LogNumber, signed: TreeSize) -> Result<()> {
         let edges = self.logs.edges(log)?;
         let size = edges.size();
         let first = LeafIndex(signed.0);
@@ -150,7 +150,7 @@ impl Store {
 
     /// Prepares this hub's log for truncation, and blocks the writer until enough peers have reported the log's size. Unsigned
     /// leaves are queued again. If they are unreadable, frees their idempotency keys and returns their range.
-    pub(super) fn close_own(&self, log: LocalLogNumber, plan: &FsckOptions<'_>) -> Result<Range<u64>> {
+    pub(super) fn close_own(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<Range<u64>> {
         self.db.write(|batch| batch.put(Cf::Cursor, OWN_LOG_LOST, [1]))?;
         let signed = self.compute_notes(log, plan)?;
         let _ = self.set_aside_unsigned(&plan.own).inspect_err(|error| {
@@ -178,7 +178,7 @@ impl Store {
         batch.delete_from(Cf::LeafByHash, &[], &[]);
         batch.delete_from(Cf::LeafByHeader, &[], &[]);
         for record in self.logs.logs()? {
-            let log = LocalLogNumber(record.number);
+            let log = LogNumber(record.number);
             let size = self.logs.log_size(&record.id)?.0;
             for bundle in 0..size.div_ceil(BUNDLE_LEAVES) {
                 let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
@@ -191,7 +191,7 @@ impl Store {
         batch.commit()
     }
 
-    fn index_bundle(&self, batch: &mut Batch<'_>, log: LocalLogNumber, range: &Range<u64>) -> Result<()> {
+    fn index_bundle(&self, batch: &mut Batch<'_>, log: LogNumber, range: &Range<u64>) -> Result<()> {
         let Ok(rows) = self.logs.stored_rows(log, range.clone()) else {
             // The headers of a gap are known when it is filled.
             for (index, hash) in (range.start..).zip(self.hashes(log, range)?) {
@@ -208,12 +208,15 @@ impl Store {
 
     /// Recreates lost log records from each log's first leaf. Deletes unidentifiable logs, whose number a new log would reuse.
     pub(super) fn adopt_lost_logs(&mut self, consortium: &ConsortiumId) -> Result<()> {
-        let mut number = Some(LocalLogNumber(0));
+        let mut number = Some(LogNumber(0));
         while let Some(log) = number {
             let has_leaves = self.stored_leaf_count(log)? > 0;
             if has_leaves && self.logs.id_of(log).is_none() {
                 match self.log_of_first_leaf(log, consortium) {
-                    Some(record) => self.adopt(&record)?,
+                    Some(record) => {
+                        self.db.write(|batch| batch.put_row(Cf::Log, record.id, &record))?;
+                        self.logs.reload_numbers()?;
+                    }
                     None => self.drop_log(log)?,
                 }
             }
@@ -222,7 +225,7 @@ impl Store {
         Ok(())
     }
 
-    fn drop_log(&self, log: LocalLogNumber) -> Result<()> {
+    fn drop_log(&self, log: LogNumber) -> Result<()> {
         let prefix = Key::log(log);
         let mut batch = self.db.batch();
         for cf in Cf::ALL.iter().filter(|cf| cf.is_by_log()) {
@@ -231,19 +234,19 @@ impl Store {
         batch.commit()
     }
 
-    fn next_log(&self, log: LocalLogNumber) -> Result<Option<LocalLogNumber>> {
-        let Some(next) = log.0.checked_add(1).map(LocalLogNumber) else { return Ok(None) };
+    fn next_log(&self, log: LogNumber) -> Result<Option<LogNumber>> {
+        let Some(next) = log.0.checked_add(1).map(LogNumber) else { return Ok(None) };
         let mut found = None;
         for cf in [Cf::Bundle, Cf::Tail] {
             let row = self.db.scan(cf, &[], Some(Key::log(next).as_ref())).next().transpose()?;
             let number =
-                row.and_then(|(key, _)| key.first_chunk::<4>().map(|bytes| LocalLogNumber(u32::from_be_bytes(*bytes))));
+                row.and_then(|(key, _)| key.first_chunk::<4>().map(|bytes| LogNumber(u32::from_be_bytes(*bytes))));
             found = found.into_iter().chain(number).min();
         }
         Ok(found)
     }
 
-    fn log_of_first_leaf(&self, log: LocalLogNumber, consortium: &ConsortiumId) -> Option<LogRecord> {
+    fn log_of_first_leaf(&self, log: LogNumber, consortium: &ConsortiumId) -> Option<LogRecord> {
         let leaf = self.logs.stored_rows(log, 0..1).ok()?.pop()?.leaf;
         let opening: Opening = self.db.get_row(Cf::Opening, Key::leaf(log, LeafIndex(0))).ok()??;
         let manifest = codec::decode::<GenesisShare>(&opening.share, SHARE_BYTES_MAX).ok()?.manifest;
@@ -251,11 +254,6 @@ impl Store {
         let id = LogManifest::log_id(&canonical);
         opening.check(consortium, &id, &leaf).ok()?;
         Some(LogRecord { number: log.0, id, origin: canonical.value().origin.to_string(), manifest })
-    }
-
-    fn adopt(&mut self, record: &LogRecord) -> Result<()> {
-        self.db.write(|batch| batch.put_row(Cf::Log, record.id, record))?;
-        self.logs.reload_numbers()
     }
 
     /// Restarts lost counters at a high value, so that no number is reused.

@@ -15,9 +15,9 @@ use crate::catalog::rebuild;
 use crate::db::{self, FileRepairOutcome, StoreLock, StoreOptions, UnreadableRange};
 use crate::error::Result;
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{self, InboxEntry, InboxWaitReason};
+use crate::logs::inbox;
 use crate::rot::CorrectedByte;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 use crate::unreadable::KeyAccess;
 
@@ -57,9 +57,6 @@ impl Store {
     }
 
     /// Like [`Store::repair`], but also finds objects whose data key is lost, and receives them again where possible.
-    ///
-    /// # Errors
-    /// As [`Store::repair`].
     pub fn repair_with(
         path: &Path,
         options: &StoreOptions,
@@ -70,11 +67,8 @@ impl Store {
         let lock = StoreLock::take(path)?;
         let FileRepairOutcome { corrected, mut holes, skipped, set_aside } = db::repair_db_files(path, options)?;
         let dropped = holes.iter().map(|hole| hole.family.name()).collect();
-        let mut lost: Vec<StoreFinding> = holes
-            .iter()
-            .filter(|hole| !hole.family.is_computed())
-            .map(|hole| StoreFinding::lost(hole.family.name()))
-            .collect();
+        let irreplaceable = holes.iter().filter(|hole| !hole.family.is_computed());
+        let mut lost = Vec::from_iter(irreplaceable.map(|hole| StoreFinding::lost(hole.family.name())));
         let mut store = Self::open_locked(path, options, lock)?;
         if let Some(keys) = keys {
             store.attach_key_access(keys);
@@ -164,15 +158,13 @@ impl Store {
             rebuild::indexes(&self.db)?;
         }
         if holes.iter().any(|hole| hole.family == Cf::Change) {
-            let mut batch = self.db.batch();
-            rebuild::clear_feed(&mut batch);
-            batch.commit()?;
+            self.db.write(rebuild::clear_feed)?;
             rebuild::resume_feed(&self.db)?;
         }
         Ok(lost)
     }
 
-    fn forget_openings(&self, log: LocalLogNumber, leaves: Range<u64>) -> Result<()> {
+    fn forget_openings(&self, log: LogNumber, leaves: Range<u64>) -> Result<()> {
         self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::leaf(log, LeafIndex(index)))))
     }
 
@@ -181,7 +173,7 @@ impl Store {
         &self,
         plan: &FsckOptions<'_>,
         holes: &[UnreadableRange],
-    ) -> Result<BTreeSet<(LocalLogNumber, LeafIndex)>> {
+    ) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
         let mut again = BTreeSet::new();
         let keys_lost = holes.iter().any(|hole| hole.family == Cf::AudienceKey);
         let objects =
@@ -192,7 +184,7 @@ impl Store {
             return Ok(again);
         }
         for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
-            let log = LocalLogNumber(record.number);
+            let log = LogNumber(record.number);
             let extent = leaves::extent(self, log);
             for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
                 let Ok(rows) = self.logs.stored_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
@@ -217,27 +209,23 @@ impl Store {
         Ok(again)
     }
 
-    fn leaves_of_objects(&self) -> Result<BTreeSet<(LocalLogNumber, LeafIndex)>> {
+    fn leaves_of_objects(&self) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
         let rows = self.db.scan(Cf::Object, &[], None);
         rows.filter_map(|row| row.map(|(key, _)| leaf_of_object(&key)).transpose()).collect()
     }
 
     /// Puts leaves back into the inbox, so that their envelopes are processed again.
-    fn receive_again(&self, leaves: &BTreeSet<(LocalLogNumber, LeafIndex)>) -> Result<()> {
-        let mut batch = self.db.batch();
-        for (log, index) in leaves {
-            batch.put_row(Cf::Inbox, Key::leaf(*log, *index), &InboxEntry::new(InboxWaitReason::Envelope));
-        }
-        batch.commit()
+    fn receive_again(&self, leaves: &BTreeSet<(LogNumber, LeafIndex)>) -> Result<()> {
+        self.db.write(|batch| leaves.iter().for_each(|(log, index)| inbox::put_back(batch, Key::leaf(*log, *index))))
     }
 }
 
 /// Log and index at the end of an object's key.
 const LEAF_KEY_BYTES: usize = 4 + 8;
 
-fn leaf_of_object(key: &[u8]) -> Option<(LocalLogNumber, LeafIndex)> {
+fn leaf_of_object(key: &[u8]) -> Option<(LogNumber, LeafIndex)> {
     let log = key.len().checked_sub(LEAF_KEY_BYTES).and_then(|at| key.get(at..)?.first_chunk::<4>())?;
-    Some((LocalLogNumber(u32::from_be_bytes(*log)), LeafIndex(last_number(key)?)))
+    Some((LogNumber(u32::from_be_bytes(*log)), LeafIndex(last_number(key)?)))
 }
 
 impl UnreadableRange {
@@ -254,6 +242,7 @@ mod tests {
     use cresset_protocol::log::leaf::{Leaf, LeafFlags};
 
     use super::*;
+    use crate::logs::inbox::{InboxEntry, InboxWaitReason};
 
     #[test]
     fn a_leaf_without_what_was_received_with_it_is_received_again() {

@@ -105,26 +105,20 @@ impl FsckReport {
 }
 
 impl StoreFinding {
+    /// A finding that concerns no particular log.
+    pub(super) const fn new(part: StorePart, fault: DamageKind, remedy: RepairAction) -> Self {
+        Self { log: None, part, range: None, fault, remedy }
+    }
+
     /// Rows that were dropped and that nothing here can replace.
     pub(super) const fn lost(family: &'static str) -> Self {
-        Self {
-            log: None,
-            part: StorePart::Rows(family),
-            range: None,
-            fault: DamageKind::Unreadable,
-            remedy: RepairAction::Backup,
-        }
+        Self::new(StorePart::Rows(family), DamageKind::Unreadable, RepairAction::Backup)
     }
 
     /// Leaves of this hub's log that were acknowledged, never signed, and cannot be read: no hub has them.
     pub(super) const fn unsigned(own: LogId, range: Range<u64>) -> Self {
-        Self {
-            log: Some(own),
-            part: StorePart::Leaves,
-            range: Some(range),
-            fault: DamageKind::Missing,
-            remedy: RepairAction::Backup,
-        }
+        let missing = Self::new(StorePart::Leaves, DamageKind::Missing, RepairAction::Backup);
+        Self { log: Some(own), range: Some(range), ..missing }
     }
 
     pub(super) fn rows(family: &'static str, fault: &StoreError) -> Self {

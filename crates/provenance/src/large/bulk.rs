@@ -55,16 +55,11 @@ impl SpoolWriter {
         pieces.put(rest.len(), &rest)?;
         Ok(SpooledBytes(StoredBytes::Pieces(pieces.finish()?)))
     }
-
-    pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<usize> {
-        let pieces = &mut self.pieces;
-        self.cutter.write(bytes, |piece| pieces.put(piece.len(), piece))
-    }
 }
 
 impl Write for SpoolWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.take(bytes).map_err(io::Error::other)
+        self.cutter.write(bytes, |piece| self.pieces.put(piece.len(), piece)).map_err(io::Error::other)
     }
 
     /// Does nothing: only [`SpoolWriter::finish`] makes anything durable.

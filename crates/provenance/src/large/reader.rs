@@ -62,15 +62,12 @@ impl<'a> CiphertextReader<'a> {
     }
 
     pub(crate) fn each(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
-        loop {
-            let bytes = self.here()?;
+        while let bytes @ [_, ..] = self.here()? {
             let read = bytes.len();
-            if read == 0 {
-                return Ok(());
-            }
             take(bytes);
             self.position += read as u64;
         }
+        Ok(())
     }
 
     /// The rest of the current piece. Empty only at the end of the envelope.

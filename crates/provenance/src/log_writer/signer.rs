@@ -48,7 +48,7 @@ impl Signers {
         Self { p384, ml_dsa_65, job: 0, parts: None }
     }
 
-    /// Starts a job; false if a thread still hangs in an earlier one, or is gone.
+    /// Starts both signatures. Returns `false` if a signing thread is still stuck in an earlier job, or has ended.
     pub(crate) fn sign(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
         self.job += 1;
         self.parts = Some(PartialSignatures::default());

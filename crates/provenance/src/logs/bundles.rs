@@ -10,7 +10,7 @@ use cresset_protocol::log::leaf::{LEAF_BYTES, Leaf};
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 
 /// Leaves per stored bundle.
 pub(crate) const BUNDLE_LEAVES: u64 = PACKAGE_LEAVES;
@@ -20,7 +20,7 @@ impl Logs {
     pub(crate) fn put_bundles(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLogNumber,
+        number: LogNumber,
         first: u64,
         entries: &[&Entry],
     ) -> Result<()> {
@@ -55,7 +55,7 @@ impl Logs {
     }
 
     /// Deletes a range at the end of the log. The remaining rows of a partly deleted bundle move to the tail.
-    pub(crate) fn cut_bundles(&self, batch: &mut Batch<'_>, number: LocalLogNumber, range: Range<u64>) -> Result<()> {
+    pub(crate) fn cut_bundles(&self, batch: &mut Batch<'_>, number: LogNumber, range: Range<u64>) -> Result<()> {
         let bundle = range.start / BUNDLE_LEAVES;
         let full_bundles = range.end / BUNDLE_LEAVES;
         if bundle < full_bundles {
@@ -75,7 +75,7 @@ impl Logs {
     }
 
     /// Leaves with headers of a range within one bundle.
-    pub(crate) fn stored_rows(&self, number: LocalLogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
+    pub(crate) fn stored_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
         let key = Key::log(number).then_number(range.start / BUNDLE_LEAVES);
         let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         let in_bundle = |bundle: &[u8]| unframe(bundle, range.start % BUNDLE_LEAVES, count);
@@ -98,7 +98,7 @@ impl Logs {
         })
     }
 
-    fn tail(&self, number: LocalLogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
+    fn tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
         let prefix = Key::log(number);
         let start = Key::leaf(number, LeafIndex(range.start));
         let mut out = Vec::new();
@@ -114,7 +114,7 @@ impl Logs {
     }
 
     /// Adds the public opening, which is kept apart because it is erasable.
-    pub(crate) fn complete_entry(&self, number: LocalLogNumber, index: LeafIndex, row: StoredRow) -> Result<Entry> {
+    pub(crate) fn complete_entry(&self, number: LogNumber, index: LeafIndex, row: StoredRow) -> Result<Entry> {
         let opening = if row.leaf.kind.opening_is_public() {
             let opening = self.db.get_row(Cf::Opening, Key::leaf(number, index))?;
             // No public opening is ever erased: one that is missing was damaged.
@@ -147,9 +147,7 @@ impl StoredRow {
 
 /// Leaf, then the header's wire form if there is one.
 fn stored_bytes(leaf: &Leaf, header: Option<&[u8]>) -> Vec<u8> {
-    let mut out = leaf.to_bytes().to_vec();
-    out.extend_from_slice(header.unwrap_or_default());
-    out
+    [leaf.to_bytes().as_slice(), header.unwrap_or_default()].concat()
 }
 
 /// u16 length in front of each row, as in C2SP entry bundles.
@@ -163,7 +161,7 @@ fn frame(rows: &[Vec<u8>]) -> Vec<u8> {
     out
 }
 
-/// Up to `count` rows from a position on; a malformed rest ends them early.
+/// Parses up to `count` rows of a bundle, starting at row `position`. Returns fewer if the bundle is truncated.
 fn unframe(bundle: &[u8], position: u64, count: usize) -> Result<Vec<StoredRow>> {
     let mut rest = bundle;
     let rows = std::iter::from_fn(|| {

@@ -9,7 +9,7 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::logs::bundles::BUNDLE_LEAVES;
 use crate::logs::tree::hashes_in_tree;
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 
 impl Logs {
     /// The log and leaf range of each lost bundle that must be fetched again.
@@ -17,7 +17,7 @@ impl Logs {
         let mut gaps = Vec::new();
         for row in self.db.scan(Cf::Gap, &[], None) {
             let (key, _) = row?;
-            let number = key.first_chunk::<4>().map(|bytes| LocalLogNumber(u32::from_be_bytes(*bytes)));
+            let number = key.first_chunk::<4>().map(|bytes| LogNumber(u32::from_be_bytes(*bytes)));
             let log = number.and_then(|number| Some((number, self.id_of(number)?)));
             let (Some((number, id)), Some(bundle)) = (log, last_number(&key)) else {
                 return Err(StoreError::Inconsistent { what: "gap" });
@@ -41,13 +41,7 @@ impl Logs {
         }
         let rows: Vec<&Entry> = entries.iter().collect();
         let mut batch = self.db.batch();
-        for ((index, entry), hash) in (range.start..).zip(entries).zip(&hashes) {
-            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
-            Self::put_indexes(&mut batch, number, LeafIndex(index), hash, header);
-            if let Some(opening) = &entry.opening {
-                batch.put_row(Cf::Opening, Key::leaf(number, LeafIndex(index)), opening);
-            }
-        }
+        Self::index_entries(&mut batch, number, range.start, &rows, &hashes);
         self.put_bundles(&mut batch, number, range.start, &rows)?;
         batch.delete(Cf::Gap, Key::log(number).then_number(range.start / BUNDLE_LEAVES));
         batch.commit()

@@ -11,7 +11,7 @@ use minicbor::{Decode, Encode};
 use super::bundles::BUNDLE_LEAVES;
 use crate::db::{Batch, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, last_number};
 
 /// The key byte after the log number that marks a bitmap. In a leaf's key that byte is 0, the top byte of its index.
 const BITMAPS: u8 = 0xff;
@@ -58,12 +58,17 @@ impl InboxEntry {
 }
 
 /// Adds leaves that have just been mirrored. The caller holds the commit lock.
-pub(crate) fn add(batch: &mut Batch<'_>, log: LocalLogNumber, indexes: &[LeafIndex]) -> Result<()> {
+pub(crate) fn add(batch: &mut Batch<'_>, log: LogNumber, indexes: &[LeafIndex]) -> Result<()> {
     set_bits(batch, indexes.iter().map(|index| (log, *index)), true)
 }
 
+/// Puts a leaf, given by its key, back into the inbox, so that its envelope is processed again.
+pub(crate) fn put_back(batch: &mut Batch<'_>, leaf: impl AsRef<[u8]>) {
+    batch.put_row(Cf::Inbox, leaf, &NEW);
+}
+
 /// Removes leaves from the inbox. Call at most once per batch, with the commit lock held.
-pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLogNumber, LeafIndex)]) -> Result<()> {
+pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LogNumber, LeafIndex)]) -> Result<()> {
     let keys: Vec<Key> = leaves.iter().map(|(log, index)| Key::leaf(*log, *index)).collect();
     // Only delete rows that exist, because tombstones slow down every inbox scan.
     for (key, row) in keys.iter().zip(batch.db().get_many(Cf::Inbox, &keys)?) {
@@ -74,7 +79,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLogNumber, LeafIndex
     set_bits(batch, leaves.iter().copied(), false)
 }
 
-pub(crate) fn get(db: &Db, log: LocalLogNumber, index: LeafIndex) -> Result<Option<InboxEntry>> {
+pub(crate) fn get(db: &Db, log: LogNumber, index: LeafIndex) -> Result<Option<InboxEntry>> {
     match db.get_row(Cf::Inbox, Key::leaf(log, index))? {
         None => Ok(is_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),
         entry => Ok(entry),
@@ -82,7 +87,7 @@ pub(crate) fn get(db: &Db, log: LocalLogNumber, index: LeafIndex) -> Result<Opti
 }
 
 /// The leaves of a log, ascending.
-pub(crate) fn scan(db: &Db, log: LocalLogNumber) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
+pub(crate) fn scan(db: &Db, log: LogNumber) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
     let rows = db.scan(Cf::Inbox, Key::log(log).then_byte(0).as_ref(), None);
     let mut rows = rows.map(|row| row.and_then(parse_row)).peekable();
     let bitmaps = db.scan(Cf::Inbox, Key::log(log).then_byte(BITMAPS).as_ref(), None);
@@ -103,16 +108,12 @@ pub(crate) fn scan(db: &Db, log: LocalLogNumber) -> impl Iterator<Item = Result<
 }
 
 /// Key of the bitmap that has a leaf's bit.
-pub(crate) fn bitmap_key(log: LocalLogNumber, index: LeafIndex) -> Key {
+pub(crate) fn bitmap_key(log: LogNumber, index: LeafIndex) -> Key {
     Key::log(log).then_byte(BITMAPS).then_number(index.0 / BUNDLE_LEAVES)
 }
 
-fn set_bits(
-    batch: &mut Batch<'_>,
-    leaves: impl Iterator<Item = (LocalLogNumber, LeafIndex)>,
-    value: bool,
-) -> Result<()> {
-    let mut masks = BTreeMap::<(LocalLogNumber, u64), Bitmap>::new();
+fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LogNumber, LeafIndex)>, value: bool) -> Result<()> {
+    let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
     for (log, index) in leaves {
         let (byte, bit) = position(index);
         let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
@@ -171,7 +172,7 @@ mod tests {
         let store = open(dir.path());
         for indexes in [[1, 255, 256], [257, 600, 601]] {
             let mut batch = store.db.batch();
-            add(&mut batch, LocalLogNumber(0), &indexes.map(LeafIndex)).unwrap();
+            add(&mut batch, LogNumber(0), &indexes.map(LeafIndex)).unwrap();
             batch.commit().unwrap();
         }
         let stored_rows = || store.db.scan(Cf::Inbox, &[], None).count();

@@ -8,17 +8,17 @@ use cresset_protocol::log::leaf::Leaf;
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LocalLogNumber, last_number};
+use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LogNumber, last_number};
 
 const ROWS_PER_BATCH: usize = 16_384;
 /// Both kinds of keys: prefix, log and index.
 const INDEX_KEY_BYTES: usize = DIGEST_PREFIX_BYTES + 4 + 8;
 
-pub(crate) fn by_hash(log: LocalLogNumber, hash: &[u8], index: LeafIndex) -> Key {
+pub(crate) fn by_hash(log: LogNumber, hash: &[u8], index: LeafIndex) -> Key {
     Key::log(log).then(prefix(hash)).then_number(index.0)
 }
 
-pub(crate) fn by_header(header: &[u8], log: LocalLogNumber, index: LeafIndex) -> Key {
+pub(crate) fn by_header(header: &[u8], log: LogNumber, index: LeafIndex) -> Key {
     Key::bytes(prefix(header)).then(Key::leaf(log, index).as_ref())
 }
 
@@ -53,7 +53,7 @@ impl Logs {
             let (Some(log), Some(index)) = (log_of_header_key(&key), last_number(&key)) else {
                 return Err(inconsistent);
             };
-            let log = LocalLogNumber(u32::from_be_bytes(log));
+            let log = LogNumber(u32::from_be_bytes(log));
             let found = self.stored_rows(log, index..index + 1)?;
             if found.first().is_some_and(|row| row.leaf.binding.0 == header.0) {
                 return Ok(Some((self.id_of(log).ok_or(inconsistent)?, LeafIndex(index))));
@@ -63,14 +63,14 @@ impl Logs {
     }
 
     /// Removes a leaf from the hash index and, if present, the header index.
-    pub(crate) fn delete_indexes(batch: &mut Batch<'_>, log: LocalLogNumber, index: LeafIndex, leaf: &Leaf) {
+    pub(crate) fn delete_indexes(batch: &mut Batch<'_>, log: LogNumber, index: LeafIndex, leaf: &Leaf) {
         batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
         batch.delete(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index));
     }
 
     pub(crate) fn put_indexes(
         batch: &mut Batch<'_>,
-        log: LocalLogNumber,
+        log: LogNumber,
         index: LeafIndex,
         hash: &NodeHash,
         header: Option<&[u8]>,
@@ -96,7 +96,7 @@ pub(crate) fn shorten(db: &Db) -> Result<()> {
             let index = LeafIndex(last_number(&value).ok_or_else(inconsistent)?);
             let log = if cf == Cf::LeafByHash { &key } else { &value };
             let (log, after) = log.split_first_chunk::<4>().ok_or_else(inconsistent)?;
-            let log = LocalLogNumber(u32::from_be_bytes(*log));
+            let log = LogNumber(u32::from_be_bytes(*log));
             let short = if cf == Cf::LeafByHash { by_hash(log, after, index) } else { by_header(&key, log, index) };
             batch.delete(cf, &key);
             batch.put(cf, short, []);
@@ -133,7 +133,7 @@ mod tests {
     fn back_to_version_1(store: &Store) {
         let mut batch = store.db.batch();
         for n in (0..200).step_by(2) {
-            let log = LocalLogNumber(0);
+            let log = LogNumber(0);
             let index = LeafIndex(u64::from(n));
             let leaf = entry(n).leaf;
             batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));

@@ -4,10 +4,10 @@ use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::log::backup::BackedUpLeaf;
 use cresset_protocol::log::record::{AuditPart, Opening};
 
-use crate::db::decode_row;
+use crate::db::{CborRow, decode_numbered};
 use crate::error::Result;
 use crate::logs::Logs;
-use crate::schema::{Cf, Key, last_number};
+use crate::schema::{Cf, Key};
 
 impl Logs {
     /// Stores the contents of an opening backup in one batch. The caller has checked each item against its leaf.
@@ -35,12 +35,12 @@ impl Logs {
 
     /// Openings from an index on, ascending, at most `limit`.
     pub fn openings(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, Opening)>> {
-        self.indexed_rows(Cf::Opening, log, from, limit)
+        self.rows(Cf::Opening, log, from, limit)
     }
 
     /// Audit parts from an index on, ascending, at most `limit`.
     pub fn audit_parts(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, AuditPart)>> {
-        self.indexed_rows(Cf::Audit, log, from, limit)
+        self.rows(Cf::Audit, log, from, limit)
     }
 
     /// Erases a leaf's opening and audit part, and compacts their files. The caller first checks that the leaf's kind may be
@@ -56,17 +56,10 @@ impl Logs {
         Ok(())
     }
 
-    fn indexed_rows<T>(&self, cf: Cf, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, T)>>
-    where
-        T: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()>,
-    {
+    fn rows<T: CborRow>(&self, cf: Cf, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, T)>> {
         let number = self.number(log)?;
         let start = Key::leaf(number, from);
         let rows = self.db.scan(cf, Key::log(number).as_ref(), Some(start.as_ref())).take(limit);
-        rows.map(|row| {
-            let (key, value) = row?;
-            Ok((LeafIndex(last_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
-        })
-        .collect()
+        rows.map(|row| decode_numbered(cf, row?, LeafIndex)).collect()
     }
 }

@@ -16,7 +16,7 @@ use cresset_protocol::log::tile::{self, TILE_HEIGHT, TILE_LEVEL_MAX};
 
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, LocalLogNumber};
+use crate::schema::{Cf, Key, LogNumber};
 
 const TILE_WIDTH: usize = tile::TILE_WIDTH as usize;
 
@@ -28,7 +28,7 @@ pub(crate) struct EdgeTiles {
 }
 
 impl EdgeTiles {
-    pub(crate) fn load(db: &Db, log: LocalLogNumber) -> Result<Self> {
+    pub(crate) fn load(db: &Db, log: LogNumber) -> Result<Self> {
         let mut edges = Self::default();
         let keys: Vec<Key> = (0..=TILE_LEVEL_MAX).map(|level| Key::log(log).then_byte(level)).collect();
         // Read all levels at once: on a replica, a commit could happen between two reads.
@@ -47,19 +47,14 @@ impl EdgeTiles {
     }
 
     /// Appends leaf hashes and writes full tiles and edges into `batch`.
-    pub(crate) fn append(
-        &mut self,
-        batch: &mut Batch<'_>,
-        log: LocalLogNumber,
-        leaves: impl Iterator<Item = NodeHash>,
-    ) {
+    pub(crate) fn append(&mut self, batch: &mut Batch<'_>, log: LogNumber, leaves: impl Iterator<Item = NodeHash>) {
         for leaf in leaves {
             self.push(leaf, &mut |level, number, hashes| put_tile(batch, log, level, number, hashes));
         }
         self.put(batch, log);
     }
 
-    pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LocalLogNumber) {
+    pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LogNumber) {
         for (level, hashes) in (0u8..).zip(&self.levels) {
             batch.put(Cf::Edge, Key::log(log).then_byte(level), concat(hashes));
         }
@@ -81,7 +76,7 @@ impl EdgeTiles {
     }
 
     /// Truncates tiles and edges to `size` leaves.
-    pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LocalLogNumber, size: TreeSize) -> Result<Self> {
+    pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LogNumber, size: TreeSize) -> Result<Self> {
         let mut out = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
             let below = u32::from(level) * u32::from(TILE_HEIGHT);
@@ -134,14 +129,14 @@ impl EdgeTiles {
 /// A snapshot of one log's Merkle tree. Full tiles are loaded on demand and cached.
 pub struct LogTree<'a> {
     db: &'a Db,
-    log: LocalLogNumber,
+    log: LogNumber,
     edges: EdgeTiles,
     tiles: RefCell<BTreeMap<(u8, u64), Rc<ExpandedTile>>>,
     fault: RefCell<Option<StoreError>>,
 }
 
 impl<'a> LogTree<'a> {
-    pub(crate) fn new(db: &'a Db, log: LocalLogNumber, edges: EdgeTiles) -> Self {
+    pub(crate) fn new(db: &'a Db, log: LogNumber, edges: EdgeTiles) -> Self {
         Self { db, log, edges, tiles: RefCell::default(), fault: RefCell::default() }
     }
 
@@ -175,7 +170,7 @@ impl<'a> LogTree<'a> {
 
     /// The hashes of a tile, full or not, as the static layout serves it.
     pub fn tile(&self, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
-        Ok(self.expanded(level, number)?.map(|tile| tile.levels.first().cloned().unwrap_or_default()))
+        Ok(self.expanded(level, number)?.map(|tile| tile.first().cloned().unwrap_or_default()))
     }
 
     /// The first `width` hashes of a tile, as its file has them.
@@ -198,7 +193,7 @@ impl<'a> LogTree<'a> {
                 _ => return Ok(None),
             }
         };
-        let tile = Rc::new(ExpandedTile::new(hashes));
+        let tile = Rc::new(expand(hashes));
         self.tiles.borrow_mut().insert((level, number), Rc::clone(&tile));
         Ok(Some(tile))
     }
@@ -212,7 +207,7 @@ impl NodeSource for LogTree<'_> {
         match self.expanded(tile_level, index / per_tile) {
             Ok(tile) => {
                 let row = usize::try_from(index % per_tile).ok()?;
-                tile?.levels.get(usize::from(inner))?.get(row).copied()
+                tile?.get(usize::from(inner))?.get(row).copied()
             }
             Err(fault) => {
                 *self.fault.borrow_mut() = Some(fault);
@@ -222,19 +217,11 @@ impl NodeSource for LogTree<'_> {
     }
 }
 
-/// A tile with its inner nodes, so that a thousand proofs hash each tile once.
-struct ExpandedTile {
-    levels: Vec<Vec<NodeHash>>,
-}
+/// A tile's hashes and each level of inner nodes above them, so that a thousand proofs hash each tile once.
+type ExpandedTile = Vec<Vec<NodeHash>>;
 
-impl ExpandedTile {
-    fn new(hashes: Vec<NodeHash>) -> Self {
-        let mut levels = vec![hashes];
-        while let Some(below) = levels.last().filter(|below| below.len() > 1) {
-            levels.push(pair_up(below));
-        }
-        Self { levels }
-    }
+fn expand(hashes: Vec<NodeHash>) -> ExpandedTile {
+    std::iter::successors(Some(hashes), |below| (below.len() > 1).then(|| pair_up(below))).collect()
 }
 
 /// Roots of the complete pairs.
@@ -252,16 +239,16 @@ fn perfect_root(hashes: &[NodeHash]) -> NodeHash {
     row.first().or(hashes.first()).copied().unwrap_or(NodeHash([0; 32]))
 }
 
-pub(crate) fn put_tile(batch: &mut Batch<'_>, log: LocalLogNumber, level: u8, number: u64, hashes: &[NodeHash]) {
+pub(crate) fn put_tile(batch: &mut Batch<'_>, log: LogNumber, level: u8, number: u64, hashes: &[NodeHash]) {
     batch.put(Cf::Tile, tile_key(log, level, number), concat(hashes));
 }
 
-pub(crate) fn stored_tile(db: &Db, log: LocalLogNumber, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
+pub(crate) fn stored_tile(db: &Db, log: LogNumber, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
     let bytes = db.get(Cf::Tile, tile_key(log, level, number))?;
     Ok(bytes.as_deref().and_then(parse_hashes).filter(|hashes| hashes.len() == TILE_WIDTH))
 }
 
-fn tile_key(log: LocalLogNumber, level: u8, number: u64) -> Key {
+fn tile_key(log: LogNumber, level: u8, number: u64) -> Key {
     Key::log(log).then_byte(level).then_number(number)
 }
 
@@ -275,7 +262,7 @@ fn concat(hashes: &[NodeHash]) -> Vec<u8> {
 }
 
 /// Hashes of a damaged bundle as the tree still has them.
-pub(crate) fn hashes_in_tree(db: &Db, number: LocalLogNumber, range: &Range<u64>) -> Option<Vec<NodeHash>> {
+pub(crate) fn hashes_in_tree(db: &Db, number: LogNumber, range: &Range<u64>) -> Option<Vec<NodeHash>> {
     let hashes = if range.end - range.start == BUNDLE_LEAVES {
         stored_tile(db, number, 0, range.start / BUNDLE_LEAVES).ok()??
     } else {

@@ -107,9 +107,6 @@ impl PayloadWriter {
 
     /// Like [`PayloadWriter::finish`], where the last `payload_bytes` are the plaintext of an envelope with this key. The envelope
     /// can then be recreated instead of stored. Large payloads keep their envelope, which is relayed in ranges.
-    ///
-    /// # Errors
-    /// As [`PayloadWriter::finish`].
     pub fn finish_with_envelope_key(self, key: &ObjectKey, payload_bytes: u64) -> Result<NewPayload> {
         let sealed = self.cipher.seal_envelope_key(key)?;
         let mut payload = self.finish()?;
@@ -118,16 +115,13 @@ impl PayloadWriter {
         }
         Ok(payload)
     }
-
-    fn take(&mut self, bytes: &[u8]) -> Result<usize> {
-        let Self { cutter, pieces, cipher, .. } = self;
-        cutter.write(bytes, |piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))
-    }
 }
 
 impl Write for PayloadWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.take(bytes).map_err(io::Error::other)
+        let Self { cutter, pieces, cipher, .. } = self;
+        let taken = cutter.write(bytes, |piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?));
+        taken.map_err(io::Error::other)
     }
 
     /// Does nothing: only [`PayloadWriter::finish`] makes anything durable.
@@ -148,13 +142,8 @@ impl Objects {
     pub(crate) fn writer_for(&self, context: EncryptionContext) -> Result<PayloadWriter> {
         let key = self.keys.data_keys()?.fresh()?;
         let cipher = self.keys.data_keys()?.piece_cipher(&key, &context)?;
-        Ok(PayloadWriter {
-            cutter: PieceSplitter::default(),
-            pieces: PieceWriter::new(&self.db)?,
-            key,
-            cipher,
-            context,
-        })
+        let pieces = PieceWriter::new(&self.db)?;
+        Ok(PayloadWriter { cutter: PieceSplitter::default(), pieces, key, cipher, context })
     }
 
     /// Encrypts a payload if necessary. The caller must persist the returned key before the ciphertext.
@@ -162,11 +151,7 @@ impl Objects {
         match payload.0 {
             PayloadContent::Plain(bytes) => {
                 let mut writer = self.writer_for(context.clone())?;
-                let mut rest = bytes.as_slice();
-                while !rest.is_empty() {
-                    let taken = writer.take(rest)?;
-                    rest = rest.get(taken..).unwrap_or_default();
-                }
+                writer.write_all(&bytes).map_err(StoreError::of_stream)?;
                 self.encrypted(context, writer.finish()?)
             }
             PayloadContent::Encrypted { key, context: of, held, .. } if of == *context => Ok((key, held)),

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use crate::catalog::VersionDetails;
 use crate::db::{Db, PiecesRef, StoredBytes};
 use crate::erasure::{DataKeyId, EncryptionContext, PieceCipher};
-use crate::error::{Result, StoreError};
+use crate::error::{Result, StoreError, if_readable};
 use crate::objects::{Objects, payload_context};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
@@ -81,15 +81,11 @@ impl PayloadReader {
     }
 
     fn each(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
-        loop {
-            let plain = self.here()?;
-            let read = plain.len();
-            if read == 0 {
-                return Ok(());
-            }
+        while let plain @ [_, ..] = self.here()? {
             take(plain);
-            self.read += read;
+            self.read = self.plain.len();
         }
+        Ok(())
     }
 }
 
@@ -177,11 +173,7 @@ impl Objects {
     /// Whether the data key `id` decrypts `held`. After a loss of `erase/`, an old row may refer to a missing key or to another
     /// payload's key, which must not cause an error or be destroyed.
     pub(crate) fn is_own_key(&self, id: DataKeyId, context: &EncryptionContext, held: StoredBytes) -> Result<bool> {
-        match self.open_held(id, context, held) {
-            Ok(_) => Ok(true),
-            Err(error) if error.is_of_one_payload() => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(if_readable(self.open_held(id, context, held))?.is_some())
     }
 
     pub(crate) fn open_held(

@@ -52,10 +52,8 @@ fn judge(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<()
     let refuse = |reason, remedy| Err(PostgresError::Unsafe { host: status.primary.clone(), reason, remedy });
     let commit = status.synchronous_commit.as_str();
     if status.version < VERSION_MIN {
-        return refuse(
-            format!("version {} cannot time out a paused writer", status.version),
-            "use version 14 or later",
-        );
+        let reason = format!("version {} cannot time out a paused writer", status.version);
+        return refuse(reason, "use version 14 or later");
     }
     if fsync != "on" {
         return refuse("fsync is off, so a power cut loses commits".into(), "set fsync = on");

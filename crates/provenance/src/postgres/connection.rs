@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::error::Error as _;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use postgres::error::{Severity, SqlState};
@@ -12,7 +12,7 @@ use postgres::types::ToSql;
 use postgres::{Client, Config, Row, SimpleQueryMessage, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::diagnosis;
+use super::{diagnosis, lock};
 use crate::error::PostgresError;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,9 +60,7 @@ impl Connection {
             let _permit = permit;
             let warning = Arc::new(Mutex::new(None));
             let noted = Arc::clone(&warning);
-            config.notice_callback(move |notice| {
-                *noted.lock().unwrap_or_else(PoisonError::into_inner) = Some(notice.message().to_owned());
-            });
+            config.notice_callback(move |notice| *lock(&noted) = Some(notice.message().to_owned()));
             match connect_directly(&config, tls) {
                 Ok(client) => {
                     let mut session = Session { client, statements: HashMap::new(), warning };
@@ -88,17 +86,15 @@ impl Connection {
     }
 }
 
-/// A pooler can be told to ignore the session's options. The search path would then be wrong, and the writer's lock shared.
+/// Connects, and fails if a pooler such as PgBouncer dropped the session options: the schema would be wrong, and the lock shared.
 fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, PgSessionError> {
     let mut client = config.connect(tls)?;
     let messages = client.simple_query("SELECT 1 WHERE current_setting('plan_cache_mode') = 'force_generic_plan'")?;
     if messages.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
         return Ok(client);
     }
-    Err(PgSessionError {
-        remedy: Some(diagnosis::POOLER),
-        ..PgSessionError::new("the session's options did not reach the server")
-    })
+    let fault = PgSessionError::new("the session's options did not reach the server");
+    Err(PgSessionError { remedy: Some(diagnosis::POOLER), ..fault })
 }
 
 impl Session {
@@ -127,7 +123,7 @@ impl Session {
     }
 
     fn take_warning(&self) -> Option<String> {
-        self.warning.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.warning).take()
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use cresset_protocol::codec;
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
 use super::layout::{COUNTERS, LAYOUT, STATE};
+use super::lock;
 use super::pool::Pool;
 use super::progress::{CommitCounters, ReplicaChanges};
 use super::servers::{ConnectionPurpose, Servers};
@@ -80,12 +81,8 @@ struct ServerPoll {
 impl Follower {
     pub(super) fn start(servers: &Arc<Servers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
         let polls = (0..servers.count()).map(|_| None).collect();
-        let state = ReplicationState {
-            polls,
-            history: VecDeque::new(),
-            current: CommitCounters::default(),
-            wanted: Instant::now(),
-        };
+        let current = CommitCounters::default();
+        let state = ReplicationState { polls, history: VecDeque::new(), current, wanted: Instant::now() };
         let follower = Arc::new(Self {
             pool: Pool::new(servers, 0, None),
             refused_writes: AtomicU64::new(0),
@@ -103,7 +100,8 @@ impl Follower {
         }
         let is_starting =
             |state: &mut ReplicationState| state.history.is_empty() && state.polls.iter().any(Option::is_none);
-        let state = follower.polled.wait_while(follower.state(), is_starting).unwrap_or_else(PoisonError::into_inner);
+        let state =
+            follower.polled.wait_while(lock(&follower.state), is_starting).unwrap_or_else(PoisonError::into_inner);
         match state.polls.iter().flatten().flatten().map(|poll| poll.layout).max() {
             Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
             Some(_) => drop(state),
@@ -117,20 +115,20 @@ impl Follower {
     }
 
     pub(super) fn lag(&self) -> Duration {
-        let state = self.state();
+        let state = lock(&self.state);
         state.lag_of(&state.current)
     }
 
     pub(super) fn sees_primary(&self) -> bool {
-        self.state().answering().any(|(_, poll)| poll.role == ReadFrom::Primary)
+        lock(&self.state).answering().any(|(_, poll)| poll.role == ReadFrom::Primary)
     }
 
     pub(super) fn epoch(&self) -> u64 {
-        self.state().current.epoch
+        lock(&self.state).current.epoch
     }
 
     pub(super) fn catch_up(&self, since: Instant, timeout: Duration) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.wanted = state.wanted.max(since);
         self.wanted.notify_all();
         let is_behind = |state: &mut ReplicationState| state.complete_at(&state.current).is_none_or(|at| at < since);
@@ -142,11 +140,11 @@ impl Follower {
     }
 
     pub(super) fn subscribe(&self, listener: Listener) {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).all.push(listener);
+        lock(&self.listeners).all.push(listener);
     }
 
     fn record(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some(poll) = poll.as_ref().ok().filter(|poll| poll.role == ReadFrom::Primary) {
             state.record_primary(poll);
         }
@@ -173,17 +171,13 @@ impl Follower {
     }
 
     fn tell_listeners(&self) {
-        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
-        let current = self.state().current.clone();
+        let mut listeners = lock(&self.listeners);
+        let current = lock(&self.state).current.clone();
         if current != listeners.told {
             let changes = current.since(&listeners.told);
             listeners.told = current;
             listeners.all.iter().for_each(|listener| listener(&changes));
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, ReplicationState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -252,7 +246,7 @@ fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
         follower.record(server, polled);
         let period = if kept.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
         let is_idle = |state: &mut ReplicationState| kept.is_none() || state.wanted <= started;
-        drop(follower.wanted.wait_timeout_while(follower.state(), period, is_idle));
+        drop(follower.wanted.wait_timeout_while(lock(&follower.state), period, is_idle));
     }
 }
 
@@ -271,11 +265,6 @@ fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<
     let counters = row.and_then(|row| codec::decode::<CommitCounters>(&row, COUNTERS_BYTES_MAX).ok());
     // Until a new writer's first commit, the row is its predecessor's.
     let counters = counters.filter(|counters| counters.epoch == epoch).unwrap_or_else(|| CommitCounters::new(epoch));
-    Ok(ServerPoll {
-        started,
-        role: if is_standby { ReadFrom::Standby } else { ReadFrom::Primary },
-        has_replayed,
-        layout,
-        counters,
-    })
+    let role = if is_standby { ReadFrom::Standby } else { ReadFrom::Primary };
+    Ok(ServerPoll { started, role, has_replayed, layout, counters })
 }

@@ -8,7 +8,7 @@ use postgres::types::ToSql;
 use super::layout::{KEY_SLOTS, STATE};
 use super::pages::PagedRows;
 use super::prefetched::PrefetchedRows;
-use super::tables::{Databases, Tables};
+use super::tables::Databases;
 use super::writes::{Durability, PostgresBatch};
 use super::{Row, scrub_queue};
 use crate::error::PostgresError;
@@ -29,7 +29,7 @@ impl KeySlots {
     }
 
     pub(crate) fn kek(&self) -> Result<Option<Vec<u8>>, PostgresError> {
-        self.keys().get(KEK.0, KEK.1)
+        self.0.keys.get(KEK.0, KEK.1)
     }
 
     /// Fails if the store once had data keys, so that a new key-encryption key does not replace one that is stored elsewhere.
@@ -54,12 +54,12 @@ impl KeySlots {
         let mut writes = PostgresBatch::default();
         writes.set(KEK.0, KEK.1, Some(wrapped));
         scrub_queue::request(&mut writes, KEK.0);
-        self.keys().commit(writes, Durability::Replicated)?;
+        self.0.keys.commit(writes, Durability::Replicated)?;
         self.0.main.put(STATE, HAS_KEYS, &[])
     }
 
     pub(crate) fn get(&self, id: u64) -> Result<Option<Vec<u8>>, PostgresError> {
-        self.keys().get(family(id), &id.to_be_bytes())
+        self.0.keys.get(family(id), &id.to_be_bytes())
     }
 
     /// The slots of several keys in one round trip, whichever tables they are in.
@@ -69,7 +69,7 @@ impl KeySlots {
         let wanted = KEY_SLOTS.map(|table| {
             Vec::from_iter(ids.iter().filter(|id| family(**id) == table).map(|id| id.to_be_bytes().to_vec()))
         });
-        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.keys().read(move |session| {
+        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.0.keys.read(move |session| {
             let rows = session.query(&sql, &wanted.each_ref().map(|keys| keys as &(dyn ToSql + Sync)))?;
             rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
         })?;
@@ -80,13 +80,13 @@ impl KeySlots {
     pub(crate) fn prefetch(&self, ids: impl Iterator<Item = u64>) -> Vec<Arc<PrefetchedRows>> {
         let mut by_table: BTreeMap<_, Vec<_>> = BTreeMap::new();
         ids.for_each(|id| by_table.entry(family(id)).or_default().push(id.to_be_bytes().to_vec()));
-        by_table.into_iter().filter_map(|(table, keys)| self.keys().prefetch(table, keys.into_iter())).collect()
+        by_table.into_iter().filter_map(|(table, keys)| self.0.keys.prefetch(table, keys.into_iter())).collect()
     }
 
     /// The id after the highest one in use.
     pub(crate) fn next_id(&self) -> Result<u64, PostgresError> {
         KEY_SLOTS.iter().try_fold(0, |next: u64, family| {
-            let last = PagedRows::backward(self.keys(), family, &[], None).next().transpose()?;
+            let last = PagedRows::backward(&self.0.keys, family, &[], None).next().transpose()?;
             Ok(next.max(last.and_then(|(key, _)| last_number(&key)).map_or(0, |id| id.saturating_add(1))))
         })
     }
@@ -114,7 +114,7 @@ impl KeySlots {
     pub(crate) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
         let first = segment * SLOTS_PER_SEGMENT;
         let end = (segment + 1) * SLOTS_PER_SEGMENT;
-        let rows = PagedRows::forward(self.keys(), family(first), &[], Some(&first.to_be_bytes()));
+        let rows = PagedRows::forward(&self.0.keys, family(first), &[], Some(&first.to_be_bytes()));
         rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| last_number(key) >= Some(end))).collect()
     }
 
@@ -132,11 +132,7 @@ impl KeySlots {
     }
 
     fn commit(&self, writes: PostgresBatch) -> Result<(), PostgresError> {
-        if writes.bytes() == 0 { Ok(()) } else { self.keys().commit(writes, Durability::Replicated) }
-    }
-
-    const fn keys(&self) -> &Tables {
-        &self.0.keys
+        if writes.bytes() == 0 { Ok(()) } else { self.0.keys.commit(writes, Durability::Replicated) }
     }
 }
 

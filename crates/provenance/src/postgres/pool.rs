@@ -1,9 +1,10 @@
 //! Connections for reading. Each is taken for one statement only, so that nested reads cannot exhaust them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOUT, Session};
+use super::lock;
 use super::servers::{ConnectionPurpose, Servers};
 
 /// Several processes fit into PostgreSQL's default of 100 connections.
@@ -42,7 +43,7 @@ impl Pool {
 
     pub(super) fn switch_to(&self, server: usize) {
         if self.server.swap(server, Ordering::Relaxed) != server {
-            self.state().idle.clear();
+            lock(&self.state).idle.clear();
             self.returned.notify_all();
         }
     }
@@ -55,10 +56,8 @@ impl Pool {
             let server = self.server();
             state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
         };
-        let (mut state, waited) = self
-            .returned
-            .wait_timeout_while(self.state(), READ_TIMEOUT, is_full)
-            .unwrap_or_else(PoisonError::into_inner);
+        let woken = self.returned.wait_timeout_while(lock(&self.state), READ_TIMEOUT, is_full);
+        let (mut state, waited) = woken.unwrap_or_else(PoisonError::into_inner);
         if waited.timed_out() {
             return Err(PgSessionError::new("all connections are busy"));
         }
@@ -68,7 +67,7 @@ impl Pool {
         drop(state);
         let connection = idle.map_or_else(|| self.connect(server, ConnectionPurpose::Read), Ok);
         let outcome = connection.and_then(|connection| Ok((connection.run(READ_TIMEOUT, job)?, connection)));
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some(at) = state.busy.iter().position(|busy| *busy == server) {
             state.busy.swap_remove(at);
         }
@@ -101,9 +100,5 @@ impl Pool {
             }
         })?;
         Ok(connection)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,7 +7,7 @@ use super::layout::FILES;
 use super::writes::PostgresBatch;
 use crate::schema::{Cf, sighted_event};
 
-/// Events with changed sightings that the row names. A reader that missed more assumes that all have changed.
+/// The row lists this many of the latest events whose sightings changed. A reader that is further behind assumes that all did.
 const SIGHTED_MAX: usize = 32;
 
 /// What the writer's latest commits changed. After a change of writer, everything counts as changed.

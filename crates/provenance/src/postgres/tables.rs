@@ -192,9 +192,8 @@ impl Tables {
                 Err(fault) => fault,
             };
             if !fault.is_transient() || first_failure.get_or_insert_with(Instant::now).elapsed() >= CONNECT_TIMEOUT {
-                return Err(
-                    PgSessionError { detail: format!("{}: {}", self.pool().host(), fault.detail), ..fault }.into()
-                );
+                let detail = format!("{}: {}", self.pool().host(), fault.detail);
+                return Err(PgSessionError { detail, ..fault }.into());
             }
             std::thread::sleep(RETRY_PERIOD);
         }

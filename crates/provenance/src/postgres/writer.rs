@@ -75,10 +75,8 @@ impl Writer {
         let Some(epoch) = take_over(servers, &session, synchronous_commit)? else { return Ok(None) };
         let renewed = Arc::new(Mutex::new(Instant::now()));
         let pool = Pool::new(servers, session.server, Some(epoch));
-        let commits = Mutex::new((
-            pool.connect(session.server, ConnectionPurpose::Write)?,
-            CommitCounters::new(epoch.unsigned_abs()),
-        ));
+        let connection = pool.connect(session.server, ConnectionPurpose::Write)?;
+        let commits = Mutex::new((connection, CommitCounters::new(epoch.unsigned_abs())));
         let (loss, shared) = (Arc::clone(loss), (Arc::clone(loss), Arc::clone(&renewed)));
         let renewal = std::thread::Builder::new()
             .name("postgres-lease".into())
@@ -87,18 +85,9 @@ impl Writer {
         let renewal = Mutex::new(Some(renewal));
         let prefetched = PrefetchRegistry::default();
         let scrub_failure = Mutex::default();
-        let writer = Arc::new(Self {
-            pool,
-            prefetched,
-            epoch,
-            synchronous_commit,
-            commits,
-            renewed,
-            renewal,
-            loss,
-            scrub_failure,
-        });
-        Ok(Some(writer))
+        let writer =
+            Self { pool, prefetched, epoch, synchronous_commit, commits, renewed, renewal, loss, scrub_failure };
+        Ok(Some(Arc::new(writer)))
     }
 
     pub(super) const fn epoch(&self) -> u64 {
@@ -106,7 +95,7 @@ impl Writer {
     }
 
     pub(super) fn lost(&self) -> Option<String> {
-        // After a pause, this thread may run before the one that renews.
+        // If the process was suspended, the lock may have expired before the renewal thread has had a chance to notice.
         if lock(&self.renewed).elapsed() >= SILENCE_MAX {
             return Some(self.loss.record(format!("the lock was not renewed for {} s", SILENCE_MAX.as_secs())));
         }
@@ -171,9 +160,8 @@ fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Resul
     let former = servers.application_name(ConnectionPurpose::Write);
     let layout = lock.run(WRITE_TIMEOUT, move |session| {
         let silence = SILENCE_MAX.as_millis();
-        session
-            .client
-            .batch_execute(&format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}"))?;
+        let settings = format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}");
+        session.client.batch_execute(&settings)?;
         if !session.query_one("SELECT pg_try_advisory_lock($1)", &[&key])?.try_get::<_, bool>(0)? {
             return Ok(None);
         }

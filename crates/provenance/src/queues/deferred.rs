@@ -5,7 +5,7 @@
 use cresset_protocol::ids::{LeafIndex, LogId};
 
 use crate::error::Result;
-use crate::logs::inbox::{self, InboxEntry, InboxWaitReason};
+use crate::logs::inbox;
 use crate::queues::Queues;
 use crate::schema::{Cf, Key};
 
@@ -46,7 +46,7 @@ impl Queues {
         for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {
             let (key, is_for_inbox) = row?;
             if let Some(leaf) = key.strip_prefix(PREFIX).filter(|_| *is_for_inbox == [1]) {
-                batch.put_row(Cf::Inbox, leaf, &InboxEntry::new(InboxWaitReason::Envelope));
+                inbox::put_back(&mut batch, leaf);
             }
             batch.delete(Cf::Cursor, &key);
             count += 1;
@@ -62,7 +62,7 @@ impl Queues {
         let leaf = Key::leaf(self.logs.number(log)?, index);
         let mut batch = self.db.batch();
         batch.delete(Cf::Opening, &leaf);
-        batch.put_row(Cf::Inbox, &leaf, &InboxEntry::new(InboxWaitReason::Envelope));
+        inbox::put_back(&mut batch, &leaf);
         batch.commit_unsynced()
     }
 }

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, Counter, Row, StoredBytes};
+use crate::db::{Batch, Row, StoredBytes, next_number};
 use crate::erasure::{DataKeyId, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::objects::{NewPayload, PayloadReader, PayloadWriter, put_status};
@@ -72,10 +72,9 @@ impl Queues {
         let keys = self.keys.data_keys()?.keep(&keys)?;
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let mut counter = Counter::default();
         let mut numbers = Vec::new();
         for ((entry, document), key) in encrypted.into_iter().zip(keys) {
-            let number = QueueNumber(counter.next(&mut batch, queue.family().name())?);
+            let number = QueueNumber(next_number(&mut batch, queue.family().name())?);
             self.put_entry(&mut batch, queue, number, &entry)?;
             put_document(&mut batch, &queue.document_key(number), key, &document)?;
             numbers.push(number);
@@ -88,7 +87,7 @@ impl Queues {
     pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = QueueNumber(Counter::default().next(&mut batch, queue.family().name())?);
+        let number = QueueNumber(next_number(&mut batch, queue.family().name())?);
         self.put_entry(&mut batch, queue, number, entry)?;
         batch.commit()?;
         Ok(number)

@@ -3,17 +3,17 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use self::KeyAndFenceStorage::{Directories, Tables};
 use super::EmbeddedStorePaths;
 use crate::db::{Db, MOVE_KEY, StoreLock, StoreOptions};
 use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
-use crate::files::{create_private, read_if_present, sync_folder, write_whole};
+use crate::files::{create_private, entries, read_if_present, sync_folder, write_whole};
 use crate::open::open_embedded;
-use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, PagedRows, PostgresBatch};
+use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, PagedRows, PostgresBatch, Row};
 use crate::record::{IDENTITY_KEY, StoreIdentity};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number, range_end};
 
-type Row = (Vec<u8>, Vec<u8>);
 type Rows<'a> = Box<dyn Iterator<Item = Result<Row>> + 'a>;
 
 #[derive(Clone, Copy)]
@@ -54,15 +54,12 @@ impl<'a> MigrationSide<'a> {
         let path = directories.database;
         std::fs::create_dir_all(path).map_err(StoreError::io(path))?;
         let db = open_embedded(path, &StoreOptions::default(), StoreLock::take(path)?)?;
-        Ok(Self { db, rest: KeyAndFenceStorage::Directories(*directories) })
+        Ok(Self { db, rest: Directories(*directories) })
     }
 
     pub(super) fn postgres(lease: &'a Lease, path: &Path) -> Self {
         let databases = &lease.databases;
-        Self {
-            db: Db::postgres(databases.clone(), path),
-            rest: KeyAndFenceStorage::Tables(databases, KeySlots::new(databases)),
-        }
+        Self { db: Db::postgres(databases.clone(), path), rest: Tables(databases, KeySlots::new(databases)) }
     }
 
     /// Whether the store has no data apart from internal metadata.
@@ -92,7 +89,7 @@ impl<'a> MigrationSide<'a> {
     /// Fails if the store's data keys are not in the configured database.
     pub(super) fn check_keys(&self) -> Result<()> {
         match &self.rest {
-            KeyAndFenceStorage::Tables(_, slots) if slots.kek()?.is_none() => Ok(slots.ensure_never_used()?),
+            Tables(_, slots) if slots.kek()?.is_none() => Ok(slots.ensure_never_used()?),
             _ => Ok(()),
         }
     }
@@ -100,15 +97,15 @@ impl<'a> MigrationSide<'a> {
     /// Whether the data keys came from a backup, and the hub has not run since.
     pub(super) fn is_restored(&self) -> Result<bool> {
         match &self.rest {
-            KeyAndFenceStorage::Directories(at) => Ok(at.data_keys.join(RESTORED).exists()),
-            KeyAndFenceStorage::Tables(_, slots) => Ok(slots.are_restored()?),
+            Directories(at) => Ok(at.data_keys.join(RESTORED).exists()),
+            Tables(_, slots) => Ok(slots.are_restored()?),
         }
     }
 
     pub(super) fn mark_restored(&self) -> Result<()> {
         match &self.rest {
-            KeyAndFenceStorage::Directories(at) => write(at.data_keys, RESTORED, b""),
-            KeyAndFenceStorage::Tables(_, slots) => Ok(slots.set_restored(true)?),
+            Directories(at) => write(at.data_keys, RESTORED, b""),
+            Tables(_, slots) => Ok(slots.set_restored(true)?),
         }
     }
 
@@ -120,20 +117,18 @@ impl<'a> MigrationSide<'a> {
                 let is_marker = move |(key, _): &Row| cf == Cf::Meta && key == MOVE_KEY;
                 Box::new(rows.filter(move |row| !row.as_ref().is_ok_and(is_marker)))
             }
-            (MigrationPart::Kek, KeyAndFenceStorage::Directories(at)) => kek(read_if_present(&at.data_keys.join(KEK))?),
-            (MigrationPart::Kek, KeyAndFenceStorage::Tables(_, slots)) => kek(slots.kek()?),
-            (MigrationPart::Slots, KeyAndFenceStorage::Directories(at)) => {
+            (MigrationPart::Kek, Directories(at)) => kek(read_if_present(&at.data_keys.join(KEK))?),
+            (MigrationPart::Kek, Tables(_, slots)) => kek(slots.kek()?),
+            (MigrationPart::Slots, Directories(at)) => {
                 let files = segments::list(at.data_keys)?.into_iter();
                 flatten(files.map(|(segment, path)| segments::used_slots(segment, &path)))
             }
-            (MigrationPart::Slots, KeyAndFenceStorage::Tables(_, slots)) => {
+            (MigrationPart::Slots, Tables(_, slots)) => {
                 let segments = 0..slots.next_id()?.div_ceil(SLOTS_PER_SEGMENT);
                 flatten(segments.map(|segment| Ok(slots.segment(segment)?)))
             }
-            (MigrationPart::Fences, KeyAndFenceStorage::Directories(at)) => {
-                Box::new(fence_files(at.fences)?.into_iter().map(Ok))
-            }
-            (MigrationPart::Fences, KeyAndFenceStorage::Tables(databases, _)) => {
+            (MigrationPart::Fences, Directories(at)) => Box::new(fence_files(at.fences)?.into_iter().map(Ok)),
+            (MigrationPart::Fences, Tables(databases, _)) => {
                 Box::new(PagedRows::forward(&databases.main, FENCES, &[], None).map(|row| Ok(row?)))
             }
         })
@@ -143,24 +138,18 @@ impl<'a> MigrationSide<'a> {
         let slots = || rows.iter().filter_map(|(id, slot)| Some((last_number(id)?, slot.as_slice())));
         match (part, &self.rest) {
             (MigrationPart::Family(cf), _) => self.db.load(cf, rows),
-            (MigrationPart::Kek, KeyAndFenceStorage::Directories(at)) => {
-                rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek))
-            }
-            (MigrationPart::Kek, KeyAndFenceStorage::Tables(_, to)) => {
-                Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?)
-            }
-            (MigrationPart::Slots, KeyAndFenceStorage::Directories(at)) => {
+            (MigrationPart::Kek, Directories(at)) => rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek)),
+            (MigrationPart::Kek, Tables(_, to)) => Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?),
+            (MigrationPart::Slots, Directories(at)) => {
                 create_private(at.data_keys)?;
                 segments::write_slots(at.data_keys, &slots().collect::<Vec<_>>())
             }
-            (MigrationPart::Slots, KeyAndFenceStorage::Tables(_, to)) => Ok(to.put(slots())?),
-            (MigrationPart::Fences, KeyAndFenceStorage::Directories(at)) => {
-                rows.iter().try_for_each(|(name, content)| {
-                    let name = str::from_utf8(name).ok().filter(|name| is_fence(name));
-                    write(at.fences, name.ok_or(StoreError::Inconsistent { what: "fence" })?, content)
-                })
-            }
-            (MigrationPart::Fences, KeyAndFenceStorage::Tables(databases, _)) => {
+            (MigrationPart::Slots, Tables(_, to)) => Ok(to.put(slots())?),
+            (MigrationPart::Fences, Directories(at)) => rows.iter().try_for_each(|(name, content)| {
+                let name = str::from_utf8(name).ok().filter(|name| is_fence(name));
+                write(at.fences, name.ok_or(StoreError::Inconsistent { what: "fence" })?, content)
+            }),
+            (MigrationPart::Fences, Tables(databases, _)) => {
                 Ok(rows.iter().try_for_each(|(name, content)| databases.main.put(FENCES, name, content))?)
             }
         }
@@ -177,8 +166,8 @@ impl<'a> MigrationSide<'a> {
         Cf::ALL.iter().for_each(|cf| self.db.compact(*cf, &[]));
         self.delete_data_keys()?;
         match &self.rest {
-            KeyAndFenceStorage::Directories(at) => delete_fences(at.fences),
-            KeyAndFenceStorage::Tables(databases, _) => {
+            Directories(at) => delete_fences(at.fences),
+            Tables(databases, _) => {
                 let mut writes = PostgresBatch::default();
                 writes.delete_range(FENCES, &[], &range_end(&[]));
                 Ok(databases.main.commit(writes, Durability::Replicated)?)
@@ -188,15 +177,13 @@ impl<'a> MigrationSide<'a> {
 
     pub(super) fn delete_data_keys(&self) -> Result<()> {
         match &self.rest {
-            KeyAndFenceStorage::Directories(at) if !at.data_keys.exists() => Ok(()),
-            KeyAndFenceStorage::Directories(at) => {
-                let files = segments::list(at.data_keys)?
-                    .into_values()
-                    .chain([KEK, RESTORED].map(|name| at.data_keys.join(name)));
-                files.into_iter().try_for_each(|path| remove(&path))?;
+            Directories(at) if !at.data_keys.exists() => Ok(()),
+            Directories(at) => {
+                let others = [KEK, RESTORED].map(|name| at.data_keys.join(name));
+                segments::list(at.data_keys)?.into_values().chain(others).try_for_each(|path| remove(&path))?;
                 sync_folder(at.data_keys)
             }
-            KeyAndFenceStorage::Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
+            Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
         }
     }
 }
@@ -217,13 +204,8 @@ pub(super) fn delete_fences(dir: &Path) -> Result<()> {
 }
 
 fn fence_files(dir: &Path) -> Result<Vec<Row>> {
-    let entries = match std::fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(StoreError::io(dir))?,
-    };
     let mut files = Vec::new();
-    for entry in entries {
-        let entry = entry.map_err(StoreError::io(dir))?;
+    for entry in entries(dir)? {
         if let Some(name) = entry.file_name().into_string().ok().filter(|name| is_fence(name)) {
             files.push((name.into_bytes(), std::fs::read(entry.path()).map_err(StoreError::io(entry.path()))?));
         }
