@@ -4,7 +4,7 @@ use std::io::{Cursor, Read};
 
 use zip::{CompressionMethod, ZipArchive};
 
-use super::{ExtractionError, spend};
+use super::{ExtractionError, Result, spend};
 
 /// Maximum members in an archive. A presentation has about four per slide.
 const MEMBERS_MAX: usize = 10_000;
@@ -22,7 +22,7 @@ pub(crate) struct Archive<'f> {
 }
 
 impl<'f> Archive<'f> {
-    pub(crate) fn open(file: &'f [u8]) -> Result<Self, ExtractionError> {
+    pub(crate) fn open(file: &'f [u8]) -> Result<Self> {
         // The library allocates for each directory entry as it opens the file.
         if file.windows(4).filter(|bytes| matches!(bytes, [b'P', b'K', 1, 2])).count() > MEMBERS_MAX {
             return Err(ExtractionError::TooLarge);
@@ -44,7 +44,7 @@ impl<'f> Archive<'f> {
         self.position("[content_types].xml").or_else(|| self.position("meta-inf/manifest.xml")).is_some()
     }
 
-    /// The part of a Word document that has its body. Word for the web numbers it.
+    /// The index of a Word document's main text. Word for the web names that member `document2.xml`.
     pub(crate) fn word_body(&self) -> Option<usize> {
         self.position("word/document.xml").or_else(|| self.position("word/document2.xml"))
     }
@@ -61,7 +61,7 @@ impl<'f> Archive<'f> {
         comments
     }
 
-    pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>, ExtractionError> {
+    pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
         match self.zip.by_index_raw(index).map(|member| (member.encrypted(), member.compression())) {
             Ok((false, CompressionMethod::Stored | CompressionMethod::Deflated)) => {}
             Ok((false, _)) => return Err(ExtractionError::Compression),

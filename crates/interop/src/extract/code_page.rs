@@ -14,7 +14,7 @@ const SAMPLE_BYTES_MAX: usize = 64 << 10;
 /// The Windows code pages of the EU, each with a top-level domain that makes the detector expect it.
 const WINDOWS: [(&str, &str); 5] =
     [("cp1252", "fr"), ("cp1250", "cz"), ("cp1257", "lt"), ("cp1251", "bg"), ("cp1253", "gr")];
-/// Further code pages that are searched for signs of restriction.
+/// Text is also decoded in these code pages, so that a wrong guess cannot hide a word such as "confidential".
 const OTHERS: &str = "iso-8859-2 iso-8859-3 iso-8859-4 iso-8859-5 iso-8859-7 iso-8859-15 iso-8859-16 koi8-u macintosh \
                       x-mac-cyrillic cp866 cp737 cp775 cp850 cp852";
 /// The upper halves of the code pages of Excel's "CSV (MS-DOS)" that `encoding_rs` lacks.
@@ -43,7 +43,7 @@ const DOS: [(&str, &str); 4] = [
 /// The small letters outside ASCII of each European language in Latin script.
 const ALPHABETS: &str = "äöüßé àâæçéèêëîïôœùûü áéíñóúüºª áàâãçéêíóôõúºª àèéìíòóùúïüç áéèëïóöü æøåé åäöéšž áðéíóúýþæö ąćęłńóśźż \
                          áčďéěíňóřšťúůýž áäčďéíľňóôšťúýž áéíóöőúüű ăâîşţșț čćđšž ąčęėįšųūž āčēģīķļņšūž äõöüšž çğıöşü";
-/// What Spanish `ñ`, French `ès` and Cyrillic `а` become in a wrong code page, and other languages hardly have.
+/// Rare letter sequences that reveal a wrong code page: misread Spanish `ñ`, French `ès` and Cyrillic `а`.
 const UNLIKELY: [&str; 5] = ["ńa", "ńe", "ńo", "čs", "ΰ"];
 const PUNCTUATION: &str = "\u{a0}\u{ad}–—‘’‚“”„«»…•·€£§©®™°´№";
 
@@ -171,7 +171,7 @@ impl<'b> LegacyText<'b> {
         let names = WINDOWS.into_iter().map(|(name, _)| name).chain(OTHERS.split_whitespace());
         let pages: Vec<CodePage> = names.filter_map(|name| name.parse().ok()).collect();
         self.0.iter().map(move |fragment| {
-            // `TLP GRÜN` would be an unreadable label in most code pages.
+            // Remove `TLP` and `PAP`: in a wrong code page, `TLP GRÜN` would look like a label with an unknown colour.
             let read = |page: CodePage| {
                 ["TLP", "tlp", "PAP"].iter().fold(page.decode(fragment), |text, scheme| text.replace(scheme, ""))
             };

@@ -1,6 +1,6 @@
 //! Writes paragraphs and tables as lines of tab-separated cells, so that each cell stays below its header.
 
-use super::{ExtractionError, TEXT_BYTES_MAX};
+use super::{ExtractionError, Result, TEXT_BYTES_MAX};
 
 /// Maximum table nesting. HTML mail uses nested tables for layout.
 const DEPTH_MAX: usize = 64;
@@ -70,12 +70,12 @@ impl TableTextWriter {
         }
     }
 
-    pub(crate) fn begin_table(&mut self) -> Result<(), ExtractionError> {
+    pub(crate) fn begin_table(&mut self) -> Result<()> {
         self.tables.push(Table::default());
         if self.tables.len() > DEPTH_MAX { Err(ExtractionError::TooLarge) } else { Ok(()) }
     }
 
-    pub(crate) fn begin_cell(&mut self, span: CellSpan) -> Result<(), ExtractionError> {
+    pub(crate) fn begin_cell(&mut self, span: CellSpan) -> Result<()> {
         if self.tables.is_empty() {
             self.begin_table()?;
         }
@@ -93,7 +93,7 @@ impl TableTextWriter {
         Ok(())
     }
 
-    pub(crate) fn end_row(&mut self) -> Result<(), ExtractionError> {
+    pub(crate) fn end_row(&mut self) -> Result<()> {
         let Some(table) = self.tables.last_mut().filter(|table| table.open.is_some()) else { return Ok(()) };
         table.repeat_merged_cells();
         self.row_bytes += table.row.iter().map(|cell| cell.text.len() + 1).sum::<usize>();
@@ -112,7 +112,7 @@ impl TableTextWriter {
         Ok(())
     }
 
-    pub(crate) fn end_table(&mut self) -> Result<(), ExtractionError> {
+    pub(crate) fn end_table(&mut self) -> Result<()> {
         self.end_row()?;
         if let Some(table) = self.tables.pop() {
             self.end_line();
@@ -121,7 +121,7 @@ impl TableTextWriter {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<String, ExtractionError> {
+    pub(crate) fn finish(mut self) -> Result<String> {
         while !self.tables.is_empty() {
             self.end_table()?;
         }

@@ -2,37 +2,12 @@
 
 use mail_parser::decoders::html::add_html_token;
 
-use super::ExtractionError;
+use super::Result;
 use super::grid::{CellSpan, TableTextWriter};
 
 /// Elements that do not break a line.
-const INLINE: [&str; 25] = [
-    "a",
-    "abbr",
-    "b",
-    "big",
-    "code",
-    "em",
-    "font",
-    "i",
-    "img",
-    "ins",
-    "kbd",
-    "mark",
-    "nobr",
-    "o:p",
-    "s",
-    "samp",
-    "small",
-    "span",
-    "strong",
-    "sub",
-    "sup",
-    "text:span",
-    "tt",
-    "u",
-    "wbr",
-];
+const INLINE: &str =
+    "a abbr b big code em font i img ins kbd mark nobr o:p s samp small span strong sub sup text:span tt u wbr";
 const ENTITY_BYTES_MAX: usize = 34;
 
 pub(crate) struct HtmlText {
@@ -46,7 +21,7 @@ pub(crate) fn is_html(text: &str) -> bool {
     ["<!doctype html", "<html", "<body", "<table"].iter().any(|tag| start.starts_with(tag))
 }
 
-pub(crate) fn read(markup: &str) -> Result<HtmlText, ExtractionError> {
+pub(crate) fn read(markup: &str) -> Result<HtmlText> {
     let mut grid = TableTextWriter::default();
     let mut hidden = String::new();
     let mut is_preformatted = false;
@@ -91,7 +66,7 @@ pub(crate) fn read(markup: &str) -> Result<HtmlText, ExtractionError> {
                 is_preformatted = !is_end;
                 grid.end_line();
             }
-            (name, _) if INLINE.contains(&name) => {}
+            (name, _) if INLINE.split(' ').any(|inline| inline == name) => {}
             _ => grid.end_line(),
         }
     }

@@ -8,7 +8,7 @@ use mail_parser::decoders::charsets::map::charset_decoder;
 use mail_parser::parsers::MessageStream;
 use mail_parser::{Message, MessageParser, MimeHeaders};
 
-use super::{CodePage, ExtractionError, TextFragment, TextLocation, find};
+use super::{CodePage, ExtractionError, Result, TextFragment, TextLocation, find};
 
 const PARTS_MAX: usize = 1_000;
 /// Maximum multipart nesting.
@@ -38,7 +38,7 @@ pub(crate) struct MimePart {
     pub(crate) file_name: Option<String>,
     pub(crate) is_html: bool,
     pub(crate) code_page: Option<CodePage>,
-    pub(crate) content: Result<Vec<u8>, ExtractionError>,
+    pub(crate) content: Result<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(crate) fn is_mail(file: &[u8]) -> bool {
 }
 
 /// Splits an mbox file into messages. Any other file is a single message.
-pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, ExtractionError> {
+pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>> {
     if !file.starts_with(b"From ") {
         return Ok(vec![file]);
     }
@@ -73,7 +73,7 @@ pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, ExtractionError> {
 
 /// # Errors
 /// Fails if the message is truncated or exceeds a limit. An error in a single part is returned in that part's `content`.
-pub(crate) fn read(file: &[u8]) -> Result<Mail, ExtractionError> {
+pub(crate) fn read(file: &[u8]) -> Result<Mail> {
     let mut mail = Mail::default();
     mail.entity(without_prefix(file), MimePartRole::Body, 0)?;
     Ok(mail)
@@ -85,7 +85,7 @@ pub(super) fn quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Mail {
-    fn entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<(), ExtractionError> {
+    fn entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<()> {
         let (head, body) = split_head(bytes);
         self.header_bytes += head.len();
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
@@ -126,7 +126,7 @@ impl Mail {
         if parameter("format").eq_ignore_ascii_case("flowed") {
             content = content.map(|text| unflow(&text, parameter("delsp").eq_ignore_ascii_case("yes")));
         }
-        // Mail programs declare their default for a file whose code page they do not know.
+        // Ignore ASCII, and Windows-1252 on attachments: mail programs declare these when they do not know the real encoding.
         let is_default = |page: &CodePage| {
             charset.contains("ascii") || role == MimePartRole::Attachment && *page == CodePage::western()
         };
@@ -142,7 +142,7 @@ impl Mail {
         is_alternative: bool,
         role: MimePartRole,
         depth: usize,
-    ) -> Result<(), ExtractionError> {
+    ) -> Result<()> {
         let delimiter = format!("--{boundary}");
         let is_delimiter =
             |line: &[u8], suffix: &[u8]| line.trim_ascii_end().strip_prefix(delimiter.as_bytes()) == Some(suffix);
@@ -157,24 +157,17 @@ impl Mail {
         // Prefer the HTML body: the plain version has lost the table headings that say whether an address is a victim's.
         let added = self.parts.get_mut(first..).unwrap_or_default();
         if is_alternative && added.iter().any(|part| part.role == MimePartRole::Body && part.is_html) {
-            added
-                .iter_mut()
-                .filter(|it| it.role == MimePartRole::Body && !it.is_html)
-                .for_each(|it| it.role = MimePartRole::Hidden);
+            let plain = added.iter_mut().filter(|part| part.role == MimePartRole::Body && !part.is_html);
+            plain.for_each(|part| part.role = MimePartRole::Hidden);
         }
         Ok(())
     }
 
     fn add_hidden(&mut self, text: &[u8]) {
         if !text.trim_ascii().is_empty() {
+            let role = MimePartRole::Hidden;
             let content = Ok(text.to_vec());
-            self.parts.push(MimePart {
-                role: MimePartRole::Hidden,
-                file_name: None,
-                is_html: false,
-                code_page: None,
-                content,
-            });
+            self.parts.push(MimePart { role, file_name: None, is_html: false, code_page: None, content });
         }
     }
 
@@ -203,7 +196,7 @@ impl Mail {
 }
 
 /// Decodes the transfer encoding, and converts character sets that are not ASCII-compatible.
-fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Vec<u8>, ExtractionError> {
+fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Vec<u8>> {
     let bytes = match transfer_encoding.trim().to_ascii_lowercase().as_str() {
         // The library drops an incomplete last group without an error.
         "base64" if body.iter().filter(|byte| !byte.is_ascii_whitespace()).count() % 4 != 0 => None,
@@ -243,7 +236,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The sections between separator lines. The predicate gets a line and what follows it.
-fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>, ExtractionError> {
+fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>> {
     let mut sections = Vec::new();
     let mut start = 0;
     let mut end = 0;

@@ -30,6 +30,8 @@ pub(crate) use xml::attributes;
 
 pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
 
+type Result<T, E = ExtractionError> = std::result::Result<T, E>;
+
 /// Maximum text extracted from one file.
 const TEXT_BYTES_MAX: usize = 64 << 20;
 /// Maximum decompressed size of one file. A spreadsheet of 500,000 rows has about 100 MiB of XML.
@@ -168,10 +170,7 @@ pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> 
 }
 
 /// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
-pub(crate) fn outside_cells_within(
-    file: &[u8],
-    inflated_left: &mut usize,
-) -> Result<Vec<TextFragment>, ExtractionError> {
+pub(crate) fn outside_cells_within(file: &[u8], inflated_left: &mut usize) -> Result<Vec<TextFragment>> {
     Ok(TextCollector::within(inflated_left, |sink| office::read(sink, file, xml::CellHandling::Skip))?.found.pieces)
 }
 
@@ -186,7 +185,7 @@ pub(crate) struct DocumentText {
 
 /// # Errors
 /// A file that is encrypted, damaged or beyond a limit.
-pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText, ExtractionError> {
+pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
     let read = |sink: &mut TextCollector| {
         if is_zip(file) { office::read(sink, file, xml::CellHandling::Read) } else { pdf::read(sink, file) }
     };
@@ -221,6 +220,7 @@ fn read_into(sink: &mut TextCollector, file: &[u8]) {
 }
 
 /// Collects the pieces of one file within the limits.
+#[derive(Default)]
 struct TextCollector {
     found: ExtractedText,
     text_left: usize,
@@ -232,20 +232,11 @@ struct TextCollector {
 
 impl TextCollector {
     fn new() -> Self {
-        Self {
-            found: ExtractedText::default(),
-            text_left: TEXT_BYTES_MAX,
-            inflated_left: INFLATED_BYTES_MAX,
-            depth: 0,
-            body: 0..0,
-        }
+        Self { text_left: TEXT_BYTES_MAX, inflated_left: INFLATED_BYTES_MAX, ..Self::default() }
     }
 
     /// Reads with what is left of a shared budget for decompressed bytes.
-    fn within(
-        inflated_left: &mut usize,
-        read: impl FnOnce(&mut Self) -> Result<(), ExtractionError>,
-    ) -> Result<Self, ExtractionError> {
+    fn within(inflated_left: &mut usize, read: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
         let mut sink = Self { inflated_left: *inflated_left, ..Self::new() };
         let outcome = read(&mut sink);
         *inflated_left = sink.inflated_left;
@@ -260,7 +251,7 @@ impl TextCollector {
     }
 
     /// Adds a text, or as much of it as fits.
-    fn push(&mut self, place: TextLocation, text: &str) -> Result<(), ExtractionError> {
+    fn push(&mut self, place: TextLocation, text: &str) -> Result<()> {
         let text = text.trim_end();
         if text.is_empty() {
             return Ok(());
@@ -274,7 +265,7 @@ impl TextCollector {
     }
 
     /// Charges decompressed bytes, or equivalent work or memory, to the budget.
-    fn spend(&mut self, bytes: usize) -> Result<(), ExtractionError> {
+    fn spend(&mut self, bytes: usize) -> Result<()> {
         spend(&mut self.inflated_left, bytes)
     }
 
@@ -295,7 +286,7 @@ impl TextCollector {
     }
 }
 
-fn spend(budget: &mut usize, bytes: usize) -> Result<(), ExtractionError> {
+fn spend(budget: &mut usize, bytes: usize) -> Result<()> {
     let left = budget.checked_sub(bytes);
     *budget = left.unwrap_or(0);
     left.map(drop).ok_or(ExtractionError::TooLarge)

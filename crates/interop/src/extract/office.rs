@@ -1,14 +1,14 @@
 //! The parts of an Office Open XML or OpenDocument package.
 
 use super::xml::{self, CellHandling, SharedStrings};
-use super::{Archive, ExtractionError, TextCollector, TextLocation, decode_text};
+use super::{Archive, ExtractionError, Result, TextCollector, TextLocation, decode_text};
 
 const PICTURES: [&str; 12] = ["bmp", "emf", "gif", "jpeg", "jpg", "png", "svm", "tif", "tiff", "wdp", "webp", "wmf"];
 const FONTS: [&str; 4] = ["fntdata", "odttf", "otf", "ttf"];
 /// Parts that only repeat or arrange the content.
 const DERIVED: [&str; 5] = ["mimetype", "layout-cache", "printersettings", "thumbnail", "objectreplacements/"];
 
-pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -> Result<(), ExtractionError> {
+pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -> Result<()> {
     let mut package = Archive::open(file)?;
     if !package.is_office_document() {
         return Err(ExtractionError::Archive);

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use super::{CodePage, ExtractionError, LegacyText, TextCollector, TextLocation, html, mail};
+use super::{CodePage, ExtractionError, LegacyText, Result, TextCollector, TextLocation, html, mail};
 
 /// Bytes that decide whether a file without a byte order mark is UTF-16.
 const SAMPLE_BYTES: usize = 4096;
@@ -43,7 +43,7 @@ fn unmarked_encoding(bytes: &[u8]) -> &'static Encoding {
 }
 
 /// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
-pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<(), ExtractionError> {
+pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
     let is_mail = mail::is_mail(file);
     push_readings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
     if is_mail {
@@ -60,7 +60,7 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<
     encoded_content(text).map_or(Ok(()), Err)
 }
 
-fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<(), ExtractionError> {
+fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<()> {
     let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let legacy = LegacyText::of(bytes).filter(|_| !is_utf16).map(|legacy| (legacy.detect().code_page, legacy));
     let text = legacy.as_ref().map_or(Cow::Borrowed(text), |(code_page, _)| code_page.decode(bytes).into());
@@ -73,10 +73,10 @@ fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html
     sink.push(TextLocation::Body, &others.join("\n"))
 }
 
-fn read_mail(sink: &mut TextCollector, message: &[u8]) -> Result<(), ExtractionError> {
+fn read_mail(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
     let mail = mail::read(message)?;
     for header in mail.headers {
-        // A sign in the subject counts like one in the text.
+        // Treat the subject as body text, so that a word such as "confidential" has the same effect in both.
         sink.push(if header.place == TextLocation::Margin { TextLocation::Body } else { header.place }, &header.text)?;
     }
     for part in mail.parts {

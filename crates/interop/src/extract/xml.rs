@@ -6,7 +6,7 @@ use quick_xml::Reader;
 use quick_xml::escape::{resolve_predefined_entity, unescape};
 use quick_xml::events::{BytesStart, Event};
 
-use super::{ExtractionError, TEXT_BYTES_MAX, TextCollector, TextLocation};
+use super::{ExtractionError, Result, TEXT_BYTES_MAX, TextCollector, TextLocation};
 
 const DEPTH_MAX: usize = 256;
 const SHARED_STRINGS_MAX: usize = 2_000_000;
@@ -59,7 +59,7 @@ pub(super) fn read(
     place: TextLocation,
     cells: CellHandling,
     strings: &mut SharedStrings,
-) -> Result<(), ExtractionError> {
+) -> Result<()> {
     let is_properties = matches!(place, TextLocation::Property(_));
     let scopes = vec![TextScope { depth: 0, target: TextDestination::Piece(place), text: String::new() }];
     let mut walk = XmlTextWalker { sink, strings, cells, is_properties, scopes, depth: 0, column: 0, repeats: 1 };
@@ -85,7 +85,7 @@ struct XmlTextWalker<'w> {
 }
 
 impl XmlTextWalker<'_> {
-    fn all(&mut self, xml: &str) -> Result<(), ExtractionError> {
+    fn all(&mut self, xml: &str) -> Result<()> {
         let mut reader = Reader::from_str(xml);
         let config = reader.config_mut();
         // Excel's VML has unclosed `<br>`.
@@ -110,7 +110,7 @@ impl XmlTextWalker<'_> {
         }
     }
 
-    fn start(&mut self, element: &BytesStart<'_>) -> Result<(), ExtractionError> {
+    fn start(&mut self, element: &BytesStart<'_>) -> Result<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
@@ -148,7 +148,7 @@ impl XmlTextWalker<'_> {
     }
 
     /// The attributes that hold text for people.
-    fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<(), ExtractionError> {
+    fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<()> {
         let own_name = attribute(element, "name").map(|name| property(&name));
         for (key, value) in attributes(element) {
             let place = match (name, key) {
@@ -171,7 +171,7 @@ impl XmlTextWalker<'_> {
         Ok(())
     }
 
-    fn end(&mut self, name: &str) -> Result<(), ExtractionError> {
+    fn end(&mut self, name: &str) -> Result<()> {
         if self.depth > 0 && self.scopes.last().is_some_and(|scope| scope.depth == self.depth) {
             self.close_scope()?;
         }
@@ -197,12 +197,12 @@ impl XmlTextWalker<'_> {
         }
     }
 
-    fn end_cells(&mut self, count: usize) -> Result<(), ExtractionError> {
+    fn end_cells(&mut self, count: usize) -> Result<()> {
         self.column = self.column.saturating_add(count);
         self.write(&"\t".repeat(count.min(EMPTY_CELLS_MAX)))
     }
 
-    fn write(&mut self, text: &str) -> Result<(), ExtractionError> {
+    fn write(&mut self, text: &str) -> Result<()> {
         match self.scopes.last_mut() {
             None | Some(TextScope { target: TextDestination::Nothing, .. }) => Ok(()),
             Some(scope) if scope.text.len() > TEXT_BYTES_MAX => Err(ExtractionError::TooLarge),
@@ -214,7 +214,7 @@ impl XmlTextWalker<'_> {
         }
     }
 
-    fn close_scope(&mut self) -> Result<(), ExtractionError> {
+    fn close_scope(&mut self) -> Result<()> {
         let Some(TextScope { target, text, .. }) = self.scopes.pop() else { return Ok(()) };
         match target {
             TextDestination::Piece(place) => self.sink.push(place, &text),

@@ -1,4 +1,4 @@
-//! A rule file as one reader sees it, checked for a rule set.
+//! Parses and lints the rules of a file that a reader may see, before they are added to a rule set.
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;

@@ -81,12 +81,8 @@ pub(super) struct WrappedFile {
 }
 
 impl WrappedFile {
-    pub(super) fn empty(kind: FileKind) -> Self {
-        Self { kind, ..Self::default() }
-    }
-
     pub(super) fn of(kind: FileKind, title: &str, bytes: Vec<u8>) -> Result<Self, IntakeError> {
-        let mut document = Self { title: Some(title.to_owned()), ..Self::empty(kind) };
+        let mut document = Self { kind, title: Some(title.to_owned()), ..Self::default() };
         check_size(bytes.len())?;
         match String::from_utf8(bytes) {
             Ok(text) if kind == FileKind::File && text.contains('\0') => {

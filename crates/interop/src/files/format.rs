@@ -29,7 +29,7 @@ impl Schema for FileFormat {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
         let Some(PathStep::Key(key)) = path.last() else { return FieldRoles::NONE };
-        // The text names its author and cannot be redacted, so an obligation on free text or attribution withholds all of it.
+        // A file names its author and cannot be redacted, so a policy that removes free text or authors withholds the whole text.
         let content = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION;
         match key.as_str() {
             KIND_KEY | "needs" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC,

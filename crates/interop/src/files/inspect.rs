@@ -1,4 +1,4 @@
-//! Finds signs of restriction in a file that is shared unchanged.
+//! Searches a file that is shared unchanged for text that restricts sharing, such as `TLP:RED` or "confidential".
 
 use cresset_protocol::object::marking::Tlp;
 
@@ -21,12 +21,10 @@ pub(super) fn inspect(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<E
                 signs::in_field("classification", &piece.text)
             }
             TextLocation::Property(name) => clear(signs::in_field(name, &piece.text)),
-            TextLocation::Margin => piece
-                .text
-                .lines()
-                .map(signs::in_cell)
-                .map(clear)
-                .fold(RestrictionSigns::default(), RestrictionSigns::and),
+            TextLocation::Margin => {
+                let lines = piece.text.lines().map(signs::in_cell).map(clear);
+                lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
+            }
             TextLocation::Body if is_text && position > 0 => signs::in_text(&piece.text).and(in_tables(&piece.text)),
             TextLocation::Body | TextLocation::Comment => {
                 clear(signs::in_text(&piece.text)).and(in_tables(&piece.text))
@@ -44,8 +42,8 @@ fn clear(signs: RestrictionSigns) -> RestrictionSigns {
 
 /// Finds signs of restriction in table cells, using the column heading or the preceding cell as the field name.
 fn in_tables(text: &str) -> RestrictionSigns {
-    // The delimiter and headings of the table so far. Only headings that mean something are kept.
     let mut all = RestrictionSigns::default();
+    // The current table's delimiter and column headings. A heading is `None` unless it affects handling, as `TLP` does.
     let mut table = None::<(char, Vec<Option<&str>>)>;
     for line in text.lines().filter(|line| line.contains(char::is_alphanumeric)) {
         let cells = |delimiter: char| line.split(delimiter).take(COLUMNS_MAX).map(|cell| cell.trim_matches([' ', '"']));

@@ -173,7 +173,7 @@ pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
     signs::in_text(&comments).holds(Some(Tlp::Green))
 }
 
-/// Keeps only the signs that tighten a marking, and drops those that would set a label.
+/// Keeps only what restricts sharing. For example, `TLP:CLEAR` in running text must not become the file's label.
 fn restricting(found: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
 }

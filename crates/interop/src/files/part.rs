@@ -37,7 +37,7 @@ pub(super) enum UnmetRequirement {
     /// A converter for the aggregations of Sigma 1. pySigma loads such a rule, and then fails to convert the set.
     Aggregation,
     /// At least one supported tool rejects the rule. It is still shared, since its author's tool may accept it.
-    Unloadable(RuleFileError),
+    Unloadable(RuleError),
 }
 
 /// A section of a file. The parts cover the file without gaps.
@@ -60,7 +60,7 @@ pub(super) struct FilePart {
     pub(super) values: String,
     pub(super) external: Option<UnmetRequirement>,
     /// Why the rule is invalid, if it is.
-    pub(super) fault: Option<RuleFileError>,
+    pub(super) fault: Option<RuleError>,
     /// Whether the rule is invalid only because a dependency is.
     pub(super) has_inherited_fault: bool,
 }
@@ -80,6 +80,10 @@ impl FilePart {
         self.signs = self.signs.and(found);
     }
 
+    pub(super) fn set_unloadable(&mut self, fault: RuleError) {
+        self.external = Some(UnmetRequirement::Unloadable(fault));
+    }
+
     pub(super) fn add_value(&mut self, value: &str) {
         self.values.extend([value, "\n"]);
     }
@@ -87,25 +91,21 @@ impl FilePart {
 
 /// An error in a rule file. The line number is computed only for display, since that requires scanning the file.
 #[derive(Clone, Debug)]
-pub(super) struct RuleFileError {
+pub(super) struct RuleError {
     at: usize,
-    cause: String,
+    pub(super) cause: String,
     hint: &'static str,
-    /// Whether it only keeps a rule out of rule sets.
+    /// If set, the rule is still shared with other hubs, but is left out of exported rule sets.
     pub(super) is_minor: bool,
 }
 
-impl RuleFileError {
+impl RuleError {
     pub(super) fn new(at: usize, cause: impl Into<String>, hint: &'static str) -> Self {
         Self { at, cause: cause.into(), hint, is_minor: false }
     }
 
     pub(super) fn minor(self) -> Self {
         Self { is_minor: true, ..self }
-    }
-
-    pub(super) fn cause(&self) -> &str {
-        &self.cause
     }
 
     /// Moves the error's offset by `start`.
@@ -118,15 +118,12 @@ impl RuleFileError {
     }
 }
 
-pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), RuleFileError> {
+pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), RuleError> {
     if rule.len() <= RULE_BYTES_MAX {
         return Ok(());
     }
-    Err(RuleFileError::new(
-        rule.start,
-        format!("the rule has more than {} MiB", RULE_BYTES_MAX >> 20),
-        "split the rule",
-    ))
+    let cause = format!("the rule has more than {} MiB", RULE_BYTES_MAX >> 20);
+    Err(RuleError::new(rule.start, cause, "split the rule"))
 }
 
 /// For each part, the positions of the parts that need it.
@@ -156,7 +153,7 @@ pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule: &str
         for user in users.get(position).into_iter().flatten() {
             let Some(part) = parts.get_mut(*user).filter(|part| part.fault.is_none()) else { continue };
             let cause = format!("it needs the invalid rule `{name}`");
-            part.fault = Some(RuleFileError::new(part.body.start, cause, "correct that rule"));
+            part.fault = Some(RuleError::new(part.body.start, cause, "correct that rule"));
             part.has_inherited_fault = true;
             failed.push(*user);
         }
@@ -191,7 +188,7 @@ pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(),
     let refused = text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c));
     let Some((at, c)) = refused else { return Ok(()) };
     let cause = format!("invalid character U+{:04X}", u32::from(c));
-    Err(RuleFileError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
+    Err(RuleError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
 }
 
 pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {

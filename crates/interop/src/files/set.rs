@@ -229,8 +229,8 @@ impl RuleSet {
 /// Why every set must omit this rule, whatever the reader's tools support.
 fn own_reason(part: &FilePart) -> Option<String> {
     match (&part.fault, &part.external) {
-        (Some(fault), _) => Some(format!("is invalid: {}", fault.cause())),
-        (None, Some(UnmetRequirement::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause())),
+        (Some(fault), _) => Some(format!("is invalid: {}", fault.cause)),
+        (None, Some(UnmetRequirement::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause)),
         // No hub may filter the rules of another.
         (None, Some(UnmetRequirement::Rules)) => Some("filters rules of other files".to_owned()),
         (None, Some(UnmetRequirement::Aggregation)) => Some("needs an aggregation of Sigma 1".to_owned()),

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleFileError, UnmetRequirement, check_text, header_end,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_text, header_end,
     propagate_rule_errors, too_many, users,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
@@ -93,12 +93,9 @@ pub(super) fn items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     Ok(items)
 }
 
-fn invalid(at: usize, cause: &str) -> RuleFileError {
-    RuleFileError::new(
-        at,
-        format!("invalid Sigma rule: {cause}"),
-        "correct the rule there; `sigma check FILE` says more",
-    )
+fn invalid(at: usize, cause: &str) -> RuleError {
+    let hint = "correct the rule there; `sigma check FILE` says more";
+    RuleError::new(at, format!("invalid Sigma rule: {cause}"), hint)
 }
 
 struct SigmaFileParser<'t> {
@@ -113,7 +110,7 @@ struct SigmaFileParser<'t> {
 
 impl SigmaFileParser<'_> {
     /// Records a rule's error in its item. An invalid template or non-rule fails the whole file, since it may affect other rules.
-    fn item(&mut self, part: FilePart, root: Result<YamlNode, RuleFileError>) -> Result<SigmaItem, RuleFileError> {
+    fn item(&mut self, part: FilePart, root: Result<YamlNode, RuleError>) -> Result<SigmaItem, RuleError> {
         let mut item = SigmaItem { part, ..SigmaItem::default() };
         let source = self.text.get(item.part.range.clone()).unwrap_or_default();
         let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
@@ -129,9 +126,8 @@ impl SigmaFileParser<'_> {
             Ok(()) => {}
         }
         if let Some((at, _)) = lines(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
-            let fault =
-                RuleFileError::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
-            item.part.external = Some(UnmetRequirement::Unloadable(fault));
+            let fault = RuleError::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
+            item.part.set_unloadable(fault);
         }
         if !is_parsed {
             item.part.name = value_of(source, "title").unwrap_or_default().to_owned();
@@ -141,7 +137,7 @@ impl SigmaFileParser<'_> {
         Ok(item)
     }
 
-    fn document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleFileError> {
+    fn document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
         let position = self.items.len();
         let at = root.at;
         describe(&mut item.part, &root);
@@ -194,9 +190,9 @@ impl SigmaFileParser<'_> {
 }
 
 /// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
-fn check(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleFileError> {
+fn check(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleError> {
     match lint::rule(root) {
-        Err(fault) if fault.is_minor => part.external = Some(UnmetRequirement::Unloadable(fault)),
+        Err(fault) if fault.is_minor => part.set_unloadable(fault),
         other => other?,
     }
     Ok(())
@@ -228,7 +224,7 @@ fn header(text: &str) -> usize {
     }
 }
 
-/// A document begins with the comments above its `---`.
+/// Splits the text into YAML documents. Comments directly above a `---` belong to the document that follows.
 fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
     let mut documents = Vec::new();
     let mut begin = start;
@@ -271,7 +267,7 @@ fn add_values(part: &mut FilePart, node: &YamlNode) {
 }
 
 /// Finds the rules that a correlation or filter names.
-fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleFileError> {
+fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleError> {
     item.is_filter = root.get("correlation").is_none();
     let Some(section) = root.get("correlation").or(root.get("filter")) else { return Ok(()) };
     let rules = section.get("rules").map_or(&[][..], YamlNode::items);
@@ -285,7 +281,7 @@ fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleFi
     item.references = named.iter().map(|node| name(text, node)).collect::<Result<_, _>>()?;
     // pySigma treats a number as an index, and applies such a filter to the rules of every file.
     if let Some(node) = named.iter().find(|node| !node.is_string()) {
-        item.part.external = Some(UnmetRequirement::Unloadable(invalid(node.at, "the name of the rule needs quotes")));
+        item.part.set_unloadable(invalid(node.at, "the name of the rule needs quotes"));
     }
     // A condition such as `a and not b`.
     if let Some(node) = section.get("condition").filter(|node| !item.is_filter && node.is_string()) {
@@ -301,11 +297,11 @@ fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleFi
     Ok(())
 }
 
-fn not_plain(node: &YamlNode) -> RuleFileError {
-    RuleFileError::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
+fn not_plain(node: &YamlNode) -> RuleError {
+    RuleError::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
 }
 
-fn name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleFileError> {
+fn name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleError> {
     let written = node.text().unwrap_or_default();
     let rest = text.get(node.at..).unwrap_or_default();
     let start = node.at + usize::from(rest.starts_with(['"', '\'']));
@@ -354,46 +350,37 @@ fn resolve(items: &mut [SigmaItem]) {
                     part.needs.push(*needed);
                     if resembles_id(text) && !ids.contains(text) {
                         let cause = format!("pySigma treats the name `{}` as an id", printable(text));
-                        part.external = Some(UnmetRequirement::Unloadable(RuleFileError::new(
-                            range.start,
-                            cause,
-                            "rename that rule",
-                        )));
+                        part.set_unloadable(RuleError::new(range.start, cause, "rename that rule"));
                     }
                     if overridden.contains(text) {
                         let cause = format!("an `action: global` template overrides `{}`", printable(text));
                         let hint = "remove `id` and `name` from the template";
-                        part.external =
-                            Some(UnmetRequirement::Unloadable(RuleFileError::new(range.start, cause, hint)));
+                        part.set_unloadable(RuleError::new(range.start, cause, hint));
                     }
                     let count = filters.entry(*needed).or_default();
                     *count += usize::from(*is_filter);
                     if *is_filter && *count > FILTERS_MAX {
                         let cause = format!("`{}` has more than {FILTERS_MAX} filters", printable(text));
-                        part.external =
-                            Some(UnmetRequirement::Unloadable(RuleFileError::new(range.start, cause, "join them")));
+                        part.set_unloadable(RuleError::new(range.start, cause, "join them"));
                     }
                 }
                 Some(None) => {
                     let cause = format!("two rules are called `{}`", printable(text));
-                    part.fault.get_or_insert(RuleFileError::new(
-                        range.start,
-                        cause,
-                        "give each rule its own id and name",
-                    ));
+                    let hint = "give each rule its own id and name";
+                    part.fault.get_or_insert(RuleError::new(range.start, cause, hint));
                 }
                 _ if *is_filter => part.external = Some(UnmetRequirement::Rules),
                 _ => {
                     let cause = format!("the rule `{}` is not among the other rules of this file", printable(text));
                     let hint = "put both in one file, with `---` between them";
-                    part.fault.get_or_insert(RuleFileError::new(range.start, cause, hint));
+                    part.fault.get_or_insert(RuleError::new(range.start, cause, hint));
                 }
             }
         }
     }
 }
 
-/// pySigma loads correlations that refer to each other, and then fails to convert the set.
+/// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
 fn mark_cycles(items: &mut [SigmaItem]) {
     let users = users(items.iter().map(|item| &item.part));
     // Topological sort: parts still waiting at the end are in a cycle or depend on one.
@@ -407,7 +394,7 @@ fn mark_cycles(items: &mut [SigmaItem]) {
         }
     }
     for (item, _) in items.iter_mut().zip(waiting).filter(|(_, count)| *count > 0) {
-        let fault = RuleFileError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
-        item.part.external = Some(UnmetRequirement::Unloadable(fault));
+        let fault = RuleError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
+        item.part.set_unloadable(fault);
     }
 }

@@ -19,7 +19,7 @@ const NEEDS_MAX: usize = 4 * REFERENCES_MAX;
 /// Most protected first.
 const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Bystander, IdentifierRole::Attacker];
 
-/// The container, then each part with its `cresset:identifier` tag.
+/// Builds one unit for the file and one for each part. Each is followed by its `cresset:identifier` tag, if it has one.
 pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
     let first_tag = [PathStep::Key("tags".into()), PathStep::Ordinal(0)];
@@ -56,7 +56,7 @@ pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) 
             PartKind::Template => (UnitKind::Other, "template", ""),
             PartKind::Content => (UnitKind::Object, document.kind.name(), part.name.as_str()),
         };
-        // An invalid rule stays at this hub, but its values are not secret unless it says so.
+        // Invalid rules are not shared, so indexing their values would block other rules. Do that only above TLP:GREEN.
         let has_mentions = part.fault.is_none() || level(stated) > Some(Tlp::Green);
         let fields = [
             ("name", name),
@@ -100,7 +100,7 @@ fn field(place: &[PathStep], key: &str, text: &str) -> Attribute {
 
 /// Rebuilds the document from units. Also returns the number of rules omitted because a dependency is missing.
 pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usize), RebuildError> {
-    let mut document = WrappedFile::empty(kind);
+    let mut document = WrappedFile { kind, ..WrappedFile::default() };
     let mut texts = Vec::new();
     let mut users = BTreeMap::<Option<ObjectUuid>, Vec<Option<ObjectUuid>>>::new();
     let mut references = 0;

@@ -10,8 +10,8 @@ use std::ops::Range;
 use cresset_protocol::limits::NESTING_DEPTH_MAX;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 
-use super::part::{RuleFileError, check_rule_size};
-pub(super) use scalar::YamlScalarType;
+use super::part::{RuleError, check_rule_size};
+pub(super) use scalar::ScalarType;
 
 /// Maximum lines and commas per document, which bounds its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
@@ -33,7 +33,7 @@ pub(super) struct YamlNode {
 #[derive(Clone)]
 pub(super) enum YamlValue {
     Null,
-    Scalar(String, YamlScalarType),
+    Scalar(String, ScalarType),
     List(Vec<YamlNode>),
     /// Keys are scalars. For duplicate keys, the last one wins.
     Map(Vec<(YamlNode, YamlNode)>),
@@ -48,12 +48,12 @@ impl CopyBudget {
     }
 
     /// Clones a node and charges it to the budget. `at` is the offset for errors.
-    pub(super) fn copy(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleFileError> {
+    pub(super) fn copy(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleError> {
         // Skip `weight()` once the budget is spent, because it walks the whole node.
         self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.weight()) };
         if self.0 == 0 {
             let cause = format!("aliases and templates expand to more than {} MiB", COPIED_BYTES_MAX >> 20);
-            return Err(RuleFileError::new(at, cause, "write the values out, or split the file"));
+            return Err(RuleError::new(at, cause, "write the values out, or split the file"));
         }
         Ok(node.clone())
     }
@@ -84,21 +84,25 @@ impl YamlNode {
         if let YamlValue::Scalar(text, _) = &self.value { Some(text) } else { None }
     }
 
-    pub(super) fn is(&self, wanted: YamlScalarType) -> bool {
+    pub(super) fn is(&self, wanted: ScalarType) -> bool {
         matches!(self.value, YamlValue::Scalar(_, found) if found == wanted)
     }
 
+    pub(super) const fn is_map(&self) -> bool {
+        matches!(self.value, YamlValue::Map(_))
+    }
+
     pub(super) fn is_string(&self) -> bool {
-        self.is(YamlScalarType::String)
+        self.is(ScalarType::String)
     }
 
     /// Whether it is a number that Python can make a float of.
     pub(super) fn is_finite_number(&self) -> bool {
-        self.is(YamlScalarType::Number) && self.text().is_some_and(scalar::is_finite)
+        self.is(ScalarType::Number) && self.text().is_some_and(scalar::is_finite)
     }
 
     /// Merges another map into this one recursively. A non-map value replaces this node.
-    pub(super) fn update(&mut self, other: Self) -> Result<(), RuleFileError> {
+    pub(super) fn update(&mut self, other: Self) -> Result<(), RuleError> {
         match (&mut self.value, other.value) {
             (YamlValue::Map(members), YamlValue::Map(others)) => {
                 let keys = members.iter().map(|(key, _)| key.text().unwrap_or_default().to_owned());
@@ -137,16 +141,12 @@ impl YamlNode {
 }
 
 /// Parses the single document in a range of a file; `None` if it has only comments.
-pub(super) fn parse(
-    text: &str,
-    within: Range<usize>,
-    budget: &mut CopyBudget,
-) -> Result<Option<YamlNode>, RuleFileError> {
+pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -> Result<Option<YamlNode>, RuleError> {
     check_rule_size(&within)?;
     let source = text.get(within.clone()).unwrap_or_default();
     if source.bytes().filter(|byte| b",\n".contains(byte)).count() > SEPARATORS_MAX {
         let cause = format!("the rule has more than {SEPARATORS_MAX} lines and commas");
-        return Err(RuleFileError::new(within.start, cause, "split the rule"));
+        return Err(RuleError::new(within.start, cause, "split the rule"));
     }
     let mut source = Cow::Borrowed(source);
     let mut first_fault = None;
@@ -164,8 +164,8 @@ pub(super) fn parse(
     Err(first_fault.unwrap_or_else(|| invalid(within.start, "invalid indentation")))
 }
 
-fn invalid(at: usize, cause: &str) -> RuleFileError {
-    RuleFileError::new(at, format!("invalid YAML: {cause}"), CORRECT)
+fn invalid(at: usize, cause: &str) -> RuleError {
+    RuleError::new(at, format!("invalid YAML: {cause}"), CORRECT)
 }
 
 struct YamlReader<'t> {
@@ -206,7 +206,7 @@ impl<'t> YamlReader<'t> {
         }
     }
 
-    fn document(&mut self) -> Result<Option<YamlNode>, RuleFileError> {
+    fn document(&mut self) -> Result<Option<YamlNode>, RuleError> {
         let mut root = None;
         loop {
             match self.next()? {
@@ -217,16 +217,13 @@ impl<'t> YamlReader<'t> {
             }
         }
         if let Some(at) = dialect::stray_tab(self.source, &self.texts) {
-            return Err(RuleFileError::new(
-                self.start + at,
-                "invalid YAML: a tab outside quotes",
-                "replace it with spaces",
-            ));
+            let hint = "replace it with spaces";
+            return Err(RuleError::new(self.start + at, "invalid YAML: a tab outside quotes", hint));
         }
         Ok(root.filter(|root: &YamlNode| !matches!(root.value, YamlValue::Null)))
     }
 
-    fn next(&mut self) -> Result<(Event<'t>, usize), RuleFileError> {
+    fn next(&mut self) -> Result<(Event<'t>, usize), RuleError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
                 let at = self.offset(&span.start);
@@ -262,7 +259,7 @@ impl<'t> YamlReader<'t> {
         offset
     }
 
-    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleFileError> {
+    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
         let too_deep = || invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}"));
         let (value, anchor) = match event {
             _ if depth > NESTING_DEPTH_MAX => return Err(too_deep()),
@@ -276,7 +273,7 @@ impl<'t> YamlReader<'t> {
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
             {
-                (YamlValue::Scalar(text.into_owned(), YamlScalarType::String), anchor)
+                (YamlValue::Scalar(text.into_owned(), ScalarType::String), anchor)
             }
             Event::SequenceStart(anchor, None) => {
                 let items = self.children(depth)?;
@@ -296,7 +293,7 @@ impl<'t> YamlReader<'t> {
             // A tag can ask a careless loader to run code.
             _ => {
                 let hint = "put a value that begins with `!` in quotes";
-                return Err(RuleFileError::new(at, "YAML tags are not supported", hint));
+                return Err(RuleError::new(at, "YAML tags are not supported", hint));
             }
         };
         let node = YamlNode { at, value };
@@ -311,7 +308,7 @@ impl<'t> YamlReader<'t> {
     }
 
     /// The values of the list or map that the last event began.
-    fn children(&mut self, depth: usize) -> Result<Vec<YamlNode>, RuleFileError> {
+    fn children(&mut self, depth: usize) -> Result<Vec<YamlNode>, RuleError> {
         let mut children = Vec::new();
         let was_in_flow = self.is_in_flow;
         self.is_in_flow |= self.opens_flow;
@@ -328,7 +325,7 @@ impl<'t> YamlReader<'t> {
     }
 
     /// Reads a map. Members merged by `<<` come first, so that the map's own override them.
-    fn members(&mut self, depth: usize) -> Result<Vec<(YamlNode, YamlNode)>, RuleFileError> {
+    fn members(&mut self, depth: usize) -> Result<Vec<(YamlNode, YamlNode)>, RuleError> {
         let mut children = self.children(depth)?.into_iter();
         let mut merged = Vec::new();
         let mut members = Vec::new();
@@ -336,8 +333,8 @@ impl<'t> YamlReader<'t> {
             check_value(&value)?;
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
             match name.ok_or_else(|| invalid(key.at, "a key must be a name"))? {
-                "<<" if !key.is(YamlScalarType::Merge) => members.push((key, value)),
-                "<<" if value.items().iter().all(|map| matches!(map.value, YamlValue::Map(_))) => {
+                "<<" if !key.is(ScalarType::Merge) => members.push((key, value)),
+                "<<" if value.items().iter().all(YamlNode::is_map) => {
                     merged.extend(value.items().iter().rev().flat_map(YamlNode::members).cloned());
                 }
                 "<<" => return Err(invalid(value.at, "`<<` needs a map")),
@@ -349,6 +346,6 @@ impl<'t> YamlReader<'t> {
     }
 }
 
-fn check_value(value: &YamlNode) -> Result<(), RuleFileError> {
-    if value.is(YamlScalarType::Merge) { Err(invalid(value.at, "`<<` needs quotes")) } else { Ok(()) }
+fn check_value(value: &YamlNode) -> Result<(), RuleError> {
+    if value.is(ScalarType::Merge) { Err(invalid(value.at, "`<<` needs quotes")) } else { Ok(()) }
 }

@@ -19,7 +19,7 @@ use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleFileError, UnmetRequirement, check_rule_size, check_text,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_rule_size, check_text,
     header_end, propagate_rule_errors, splice, too_many,
 };
 use crate::intake::IntakeError;
@@ -121,9 +121,8 @@ pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     while let Some(extent) = cut::next_item(text, at) {
         // A comment on the line of the closing brace is about this rule.
         let line = tokens(text, extent.code.end).take_while(|token| !token.is_code());
-        let end = line
-            .filter(|token| token.kind == YaraTokenKind::Space)
-            .find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1));
+        let mut gaps = line.filter(|token| token.kind == YaraTokenKind::Space);
+        let end = gaps.find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1));
         let end = end.unwrap_or(extent.code.end);
         let part = FilePart { range: at..end, body: extent.code.start..end, ..FilePart::default() };
         file.add(part, &extent).map_err(|fault| fault.in_file(text))?;
@@ -141,17 +140,17 @@ pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     file.finish()
 }
 
-fn syntax_error(at: usize) -> RuleFileError {
-    RuleFileError::new(at, "invalid YARA: syntax error", CORRECT)
+fn syntax_error(at: usize) -> RuleError {
+    RuleError::new(at, "invalid YARA: syntax error", CORRECT)
 }
 
 /// Reports a stray character that is hard to see in an editor, such as a typographic quote or a terminal escape code.
-fn foreign_character(text: &str, within: &Range<usize>) -> Option<RuleFileError> {
+fn foreign_character(text: &str, within: &Range<usize>) -> Option<RuleError> {
     code(text, within).filter(|token| token.kind == YaraTokenKind::Mark).find_map(|token| {
         let character = token.text.chars().find(|c| !c.is_ascii_graphic())?;
         let cause =
             format!("invalid YARA: the character U+{:04X} is outside strings and comments", u32::from(character));
-        Some(RuleFileError::new(token.start, cause, "remove it, or replace it with its ASCII form"))
+        Some(RuleError::new(token.start, cause, "remove it, or replace it with its ASCII form"))
     })
 }
 
@@ -166,11 +165,11 @@ struct YaraFileParser<'t> {
 
 impl<'t> YaraFileParser<'t> {
     /// Records a rule's error in its item. An error outside a rule fails the whole file, since it could affect any rule.
-    fn add(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleFileError> {
+    fn add(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let Some(name) = extent.name else {
             return match self.items.last_mut().filter(|last| last.part.fault.is_some()) {
                 _ if extent.is_directive => self.directive(part, extent),
-                // The rest of a rule that a brace ended early.
+                // A stray `}` ended the previous, invalid rule early. This code is the rest of that rule.
                 Some(YaraItem { part: last, .. }) => {
                     (last.range.end, last.body) = (part.range.end, part.range.end..part.range.end);
                     add_literals(last, self.text, &extent.code);
@@ -195,7 +194,7 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
-    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleFileError> {
+    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleError> {
         check_rule_size(code)?;
         // The parser counts each bracket twice.
         let limits = Params::default()
@@ -205,19 +204,16 @@ impl<'t> YaraFileParser<'t> {
         let mut parsed = boreal_parser::parse_with_params(&source, limits).map_err(|error| {
             let diagnostic = error.to_diagnostic();
             let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
-            RuleFileError::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
+            RuleError::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
         })?;
         parsed.components.pop().filter(|_| parsed.components.is_empty()).ok_or_else(|| syntax_error(code.start))
     }
 
-    fn directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleFileError> {
+    fn directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let YaraFileComponent::Import(import) = self.parse(&extent.code, &[])? else {
             let hint = "publish the included files themselves, or paste their rules in";
-            return Err(RuleFileError::new(
-                extent.code.start,
-                "`include` names a file that other hubs do not have",
-                hint,
-            ));
+            let cause = "`include` names a file that other hubs do not have";
+            return Err(RuleError::new(extent.code.start, cause, hint));
         };
         // YARA-X rejects escapes in an import.
         if code(self.text, &extent.code).any(|token| token.text.contains('\\')) {
@@ -230,13 +226,13 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
-    fn rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleFileError> {
+    fn rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         check_rule_size(&extent.code)?;
         let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
         // The limits are only effective if the parser and our tokeniser agree on where strings end.
         if let Some(open) = code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n'))
         {
-            return Err(RuleFileError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
+            return Err(RuleError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
         }
         let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
         let condition = keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default();
@@ -247,11 +243,11 @@ impl<'t> YaraFileParser<'t> {
         describe(&mut item.part, &rule);
         if rule.name.len() > NAME_BYTES_MAX {
             let cause = format!("the rule's name has more than {NAME_BYTES_MAX} characters");
-            return Err(RuleFileError::new(item.name.start, cause, "shorten it"));
+            return Err(RuleError::new(item.name.start, cause, "shorten it"));
         }
         if self.rules.contains_key(&rule.name) {
             let cause = format!("there are two rules named `{}`", rule.name);
-            return Err(RuleFileError::new(item.name.start, cause, "rename one"));
+            return Err(RuleError::new(item.name.start, cause, "rename one"));
         }
         let condition = condition.split_last().map_or(&[][..], |(_brace, condition)| condition);
         item.condition =
@@ -259,7 +255,7 @@ impl<'t> YaraFileParser<'t> {
         Self::check_patterns(&rule, extent.code.start, condition)?;
         self.resolve(item, condition)?;
         if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
-            item.part.external = Some(UnmetRequirement::Unloadable(fault.shifted(extent.code.start)));
+            item.part.set_unloadable(fault.shifted(extent.code.start));
         }
         Ok(())
     }
@@ -271,7 +267,7 @@ impl<'t> YaraFileParser<'t> {
         rule: &Rule,
         code: &[Token<'_>],
         within: &Range<usize>,
-    ) -> Result<(), RuleFileError> {
+    ) -> Result<(), RuleError> {
         let source = self.text.get(within.clone()).unwrap_or_default();
         words::check(rule, code, within.start)?;
         strings::check(&rule.variables, source)?;
@@ -290,13 +286,13 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// Scanners refuse a rule with a string that is undefined, defined twice or never used.
-    fn check_patterns(rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), RuleFileError> {
+    fn check_patterns(rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), RuleError> {
         let mut defined = BTreeMap::new();
         for variable in &rule.variables {
             let at = start + variable.span.start;
             if defined.insert(variable.name.as_str(), at).is_some() && !variable.name.is_empty() {
                 let cause = format!("there are two strings named `${}`", printable(&variable.name));
-                return Err(RuleFileError::new(at, cause, "rename one"));
+                return Err(RuleError::new(at, cause, "rename one"));
             }
         }
         let mut unused = defined.clone();
@@ -313,18 +309,18 @@ impl<'t> YaraFileParser<'t> {
                 from.take_while(|known| prefix.map_or(*known == name, |it| known.starts_with(it))).peekable();
             if matching.peek().is_none() {
                 let cause = format!("`{}` names no string of the rule", printable(token.text));
-                return Err(RuleFileError::new(token.start, cause, CORRECT));
+                return Err(RuleError::new(token.start, cause, CORRECT));
             }
             for known in matching {
                 unused.remove(known);
             }
         }
         let Some((name, at)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
-        Err(RuleFileError::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
+        Err(RuleError::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
     }
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
-    fn resolve(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleFileError> {
+    fn resolve(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
         let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
         let mut locals = BTreeSet::new();
         let mut modules = BTreeSet::new();
@@ -365,7 +361,7 @@ impl<'t> YaraFileParser<'t> {
                 item.references.push((token.start..star.unwrap_or(token).range().end, rules));
             } else if text_at(at + 1) == "." {
                 let cause = format!("module `{}` is not imported", printable(name));
-                return Err(RuleFileError::new(token.start, cause, "import it above the rule"));
+                return Err(RuleError::new(token.start, cause, "import it above the rule"));
             } else {
                 item.add_external(name);
             }
@@ -373,7 +369,7 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
-    /// A global rule is part of the condition of every other rule.
+    /// Makes every other rule depend on the file's global rules, then marks the rules that depend on an invalid one.
     fn finish(mut self) -> Result<Vec<YaraItem>, IntakeError> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();

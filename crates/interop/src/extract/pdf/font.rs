@@ -6,7 +6,7 @@ use lopdf::{Dictionary, Document, Object};
 
 use super::objects::{PdfObjects, decode};
 use super::syntax::{Lexer, Token, integer};
-use crate::extract::{ExtractionError, TextCollector};
+use crate::extract::{Result, TextCollector};
 
 /// Budget charged for each entry in a font's tables.
 const ENTRY_COST: usize = 256;
@@ -24,7 +24,7 @@ const USUAL_WIDTH: f32 = 0.5;
 struct CodeRangeMap<T>(BTreeMap<u32, (u32, T)>);
 
 impl<T> CodeRangeMap<T> {
-    fn insert(&mut self, sink: &mut TextCollector, first: u32, last: u32, value: T) -> Result<(), ExtractionError> {
+    fn insert(&mut self, sink: &mut TextCollector, first: u32, last: u32, value: T) -> Result<()> {
         self.0.insert(first, (last, value));
         sink.spend(ENTRY_COST)
     }
@@ -48,11 +48,7 @@ pub(super) struct Font {
 }
 
 impl Font {
-    pub(super) fn read(
-        sink: &mut TextCollector,
-        objects: &PdfObjects,
-        members: &Dictionary,
-    ) -> Result<Self, ExtractionError> {
+    pub(super) fn read(sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<Self> {
         let mapped = CodeRangeMap(BTreeMap::new());
         let widths = CodeRangeMap(BTreeMap::new());
         let mut font = Self { code_bytes: 1, mapped, encoded: Vec::new(), widths, default_width: USUAL_WIDTH };
@@ -86,12 +82,7 @@ impl Font {
         self.widths.get(code).map_or(self.default_width, |(width, _)| *width)
     }
 
-    fn read_simple(
-        &mut self,
-        sink: &mut TextCollector,
-        objects: &PdfObjects,
-        members: &Dictionary,
-    ) -> Result<(), ExtractionError> {
+    fn read_simple(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
         let scale = objects.items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
         let first = objects.get(members, b"FirstChar").and_then(integer).unwrap_or(0);
         for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.items(members, b"Widths")) {
@@ -117,12 +108,7 @@ impl Font {
     }
 
     /// `/W` has entries `first [width …]` and `first last width`.
-    fn read_composite(
-        &mut self,
-        sink: &mut TextCollector,
-        objects: &PdfObjects,
-        members: &Dictionary,
-    ) -> Result<(), ExtractionError> {
+    fn read_composite(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
         let width = |object: Option<&Object>| object.and_then(|it| it.as_float().ok()).unwrap_or(1000.0) / 1000.0;
         (self.code_bytes, self.default_width) = (2, width(objects.get(members, b"DW")));
         let mut items = objects.items(members, b"W").iter().map(|item| objects.resolve(item));
@@ -138,7 +124,7 @@ impl Font {
         Ok(())
     }
 
-    fn read_map(&mut self, sink: &mut TextCollector, map: &[u8]) -> Result<(), ExtractionError> {
+    fn read_map(&mut self, sink: &mut TextCollector, map: &[u8]) -> Result<()> {
         let mut lexer = Lexer { rest: map, values_left: MAP_VALUES_MAX };
         let mut entry = Vec::new();
         let mut length = 0;

@@ -11,7 +11,7 @@ mod syntax;
 use lopdf::{Object, decode_text_string};
 
 use super::xml::{self, CellHandling, SharedStrings};
-use super::{ExtractionError, TextCollector, TextLocation, decode_text, find};
+use super::{ExtractionError, Result, TextCollector, TextLocation, decode_text, find};
 use objects::PdfObjects;
 
 /// Readers look this far for the header.
@@ -22,7 +22,7 @@ pub(crate) fn is_pdf(file: &[u8]) -> bool {
     find(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
 }
 
-pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<(), ExtractionError> {
+pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
     let objects = PdfObjects::read(sink, file)?;
     for object in objects.iter() {
         strings(sink, &objects, b"", object)?;
@@ -42,7 +42,7 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<(), Extracti
 }
 
 /// Emits each text string in an object as a property. Only references to strings are followed, which bounds the recursion.
-fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &Object) -> Result<(), ExtractionError> {
+fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &Object) -> Result<()> {
     let members = match object {
         Object::Dictionary(members) => members,
         Object::Stream(stream) => &stream.dict,

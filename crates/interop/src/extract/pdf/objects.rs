@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use lopdf::{DecompressError, Dictionary, Object, Stream};
 
 use super::syntax::{Lexer, Token, integer};
-use crate::extract::{ExtractionError, TextCollector, TextLocation, find};
+use crate::extract::{ExtractionError, Result, TextCollector, TextLocation, find};
 
 /// Maximum number of objects and nested values. A tagged report has about 2,000 per page.
 const VALUES_MAX: usize = 1_000_000;
@@ -20,7 +20,7 @@ pub(super) struct PdfObjects {
 }
 
 impl PdfObjects {
-    pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<Self, ExtractionError> {
+    pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<Self> {
         let mut lexer = Lexer { rest: file, values_left: VALUES_MAX };
         let mut objects = Self::default();
         for (number, object) in scan(sink, &mut lexer)? {
@@ -41,7 +41,7 @@ impl PdfObjects {
     }
 
     /// Adds the objects of an object stream, and returns the remaining value budget.
-    fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize, ExtractionError> {
+    fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize> {
         let (index, body) = bytes.split_at_checked(first).ok_or(ExtractionError::Damaged)?;
         let mut index = Lexer { rest: index, values_left: 0 };
         let mut lexer = Lexer { rest: body, values_left };
@@ -110,7 +110,7 @@ impl PdfObjects {
 }
 
 /// The objects outside object streams, with their numbers.
-fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>, ExtractionError> {
+fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
     let mut objects = Vec::new();
     let mut numbers = [None; 2];
     let mut opened = None;
@@ -142,7 +142,7 @@ fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Obj
 }
 
 /// Reads the bytes after `stream`. If the length is wrong or indirect, reads up to the next `endstream`.
-fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8], ExtractionError> {
+fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8]> {
     const END: &[u8] = b"endstream";
     for line_end in [b" ", b"\r", b"\n"] {
         lexer.take(usize::from(lexer.rest.starts_with(line_end)));
@@ -155,7 +155,7 @@ fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'
 }
 
 /// The content of a stream. One that cannot be decoded is empty, and noted as damage.
-pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>, ExtractionError> {
+pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>> {
     let limit = STREAM_BYTES_MAX.min(sink.inflated_left);
     sink.spend(stream.content.len())?;
     // Only the last filter may decompress, or the work between two filters would not be counted.

@@ -8,7 +8,7 @@ use lopdf::{Dictionary, Object, Stream};
 use super::font::{Font, code_of};
 use super::objects::{PdfObjects, decode};
 use super::syntax::{Lexer, Token, is_space};
-use crate::extract::{ExtractionError, TEXT_BYTES_MAX, TextCollector, TextLocation};
+use crate::extract::{ExtractionError, Result, TEXT_BYTES_MAX, TextCollector, TextLocation};
 
 /// Maximum depth of nested forms and of the page tree.
 const DEPTH_MAX: usize = 32;
@@ -84,7 +84,7 @@ struct PdfPageReader<'r> {
     unknown_glyphs: usize,
 }
 
-pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result<(), ExtractionError> {
+pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
     let fonts = HashMap::new();
     let streams = HashMap::new();
     let text = String::new();
@@ -131,11 +131,7 @@ pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result
 }
 
 impl<'r> PdfPageReader<'r> {
-    fn page(
-        &mut self,
-        contents: &'r [Object],
-        resources: Option<&'r Dictionary>,
-    ) -> Result<DrawnContent, ExtractionError> {
+    fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
         let objects = self.objects;
         let mut canvas = Canvas::new(resources, 0);
         let mut drawn = DrawnContent::default();
@@ -153,7 +149,7 @@ impl<'r> PdfPageReader<'r> {
         Ok(drawn)
     }
 
-    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent, ExtractionError> {
+    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
         let key = std::ptr::from_ref(stream);
         if let Some(drawn) = self.streams.get(&key) {
             return Ok(*drawn);
@@ -183,12 +179,7 @@ impl<'r> PdfPageReader<'r> {
         Ok(drawn)
     }
 
-    fn operate(
-        &mut self,
-        operator: &[u8],
-        operands: &[Object],
-        canvas: &mut Canvas<'r>,
-    ) -> Result<DrawnContent, ExtractionError> {
+    fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
         let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
         let objects = self.objects;
         let resources = canvas.resources;
@@ -234,7 +225,7 @@ impl<'r> PdfPageReader<'r> {
         Ok(DrawnContent::default())
     }
 
-    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>, ExtractionError> {
+    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>> {
         let key = std::ptr::from_ref(members);
         if let Some(font) = self.fonts.get(&key) {
             return Ok(font.clone());
@@ -245,7 +236,7 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Draws strings, between which numbers move the cursor back.
-    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent, ExtractionError> {
+    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
         let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
         let before = self.text.len();
         for item in items {

@@ -2,7 +2,7 @@
 
 use lopdf::Object;
 
-use crate::extract::ExtractionError;
+use crate::extract::{ExtractionError, Result};
 
 /// Maximum nesting of arrays and dictionaries.
 const DEPTH_MAX: usize = 32;
@@ -21,11 +21,11 @@ pub(super) struct Lexer<'b> {
 }
 
 impl<'b> Lexer<'b> {
-    pub(super) fn token(&mut self) -> Result<Option<Token<'b>>, ExtractionError> {
+    pub(super) fn token(&mut self) -> Result<Option<Token<'b>>> {
         self.token_at(0)
     }
 
-    pub(super) fn count_value(&mut self) -> Result<(), ExtractionError> {
+    pub(super) fn count_value(&mut self) -> Result<()> {
         self.values_left = self.values_left.checked_sub(1).ok_or(ExtractionError::TooLarge)?;
         Ok(())
     }
@@ -40,7 +40,7 @@ impl<'b> Lexer<'b> {
         self.take(self.rest.iter().take_while(|byte| is_part(**byte)).count())
     }
 
-    fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>, ExtractionError> {
+    fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>> {
         self.take_while(is_space);
         let word = self.take_while(is_regular);
         if !word.is_empty() {
@@ -73,7 +73,7 @@ impl<'b> Lexer<'b> {
         Ok(Some(Token::Value(value)))
     }
 
-    fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>, ExtractionError> {
+    fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>> {
         if depth == DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
         }
@@ -84,11 +84,8 @@ impl<'b> Lexer<'b> {
                 Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
                 Token::Keyword(b"R") => {
                     let _generation = items.pop();
-                    let number = items.pop();
-                    items.push(Object::Reference((
-                        number.as_ref().and_then(integer).ok_or(ExtractionError::Damaged)?,
-                        0,
-                    )));
+                    let number = items.pop().as_ref().and_then(integer).ok_or(ExtractionError::Damaged)?;
+                    items.push(Object::Reference((number, 0)));
                     continue;
                 }
                 // Booleans are irrelevant to text extraction.
@@ -104,7 +101,7 @@ impl<'b> Lexer<'b> {
     }
 
     /// A string after its opening parenthesis.
-    fn literal(&mut self) -> Result<Vec<u8>, ExtractionError> {
+    fn literal(&mut self) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut open = 0usize;
         loop {

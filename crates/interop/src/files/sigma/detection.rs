@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use super::regex::{self, SigmaRegexError};
 use super::require::{ensure, is_among, required};
 use super::{condition, invalid};
-use crate::files::part::RuleFileError;
-use crate::files::yaml::{YamlNode, YamlScalarType, YamlValue};
+use crate::files::part::RuleError;
+use crate::files::yaml::{ScalarType, YamlNode, YamlValue};
 use crate::labelling::printable;
 
 const SELECTIONS_MAX: usize = 1_000;
@@ -37,7 +37,7 @@ pub(super) fn has_aggregation(root: &YamlNode) -> bool {
 }
 
 /// Checks the selections and the condition in `detection` or `filter`.
-pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleFileError> {
+pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleError> {
     let reserved: &[&str] = if is_filter { &["condition", "rules"] } else { &["condition"] };
     let mut names = BTreeSet::new();
     for (name, (key, value)) in section.distinct_members().into_iter().filter(|(name, _)| !reserved.contains(name)) {
@@ -46,11 +46,8 @@ pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleFileE
         // pySigma prefixes a filter's selection names, but only those of this form.
         let is_prefixed = name.starts_with(|first: char| first.is_ascii_alphabetic())
             && !is_among(&name.to_ascii_lowercase(), "all and any not of or them");
-        ensure(
-            is_prefixed || !is_filter,
-            key,
-            "a filter's selection must begin with a letter, and must not be a keyword",
-        )?;
+        let cause = "a filter's selection must begin with a letter, and must not be a keyword";
+        ensure(is_prefixed || !is_filter, key, cause)?;
         ensure(names.len() <= SELECTIONS_MAX, key, &format!("it has more than {SELECTIONS_MAX} selections"))?;
         selection(value)?;
     }
@@ -69,7 +66,7 @@ pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleFileE
     })
 }
 
-fn selection(node: &YamlNode) -> Result<(), RuleFileError> {
+fn selection(node: &YamlNode) -> Result<(), RuleError> {
     match &node.value {
         YamlValue::List(items) if !items.is_empty() => items.iter().try_for_each(selection),
         YamlValue::Map(fields) if !fields.is_empty() => {
@@ -80,7 +77,7 @@ fn selection(node: &YamlNode) -> Result<(), RuleFileError> {
     }
 }
 
-fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleFileError> {
+fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
     ensure(key.is_string(), key, "the name of a field must be text")?;
     let modifiers: Vec<&str> = key.text().unwrap_or_default().split('|').skip(1).collect();
     ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
@@ -106,22 +103,22 @@ fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleFileError> {
     Ok(())
 }
 
-fn operand(value: &YamlNode) -> Result<Operand, RuleFileError> {
+fn operand(value: &YamlNode) -> Result<Operand, RuleError> {
     match value.value {
         YamlValue::Null => Ok(Operand::Other),
-        YamlValue::Scalar(_, YamlScalarType::String | YamlScalarType::Merge) => Ok(Operand::Text),
-        YamlValue::Scalar(_, YamlScalarType::Number) if value.is_finite_number() => Ok(Operand::Number),
-        YamlValue::Scalar(_, YamlScalarType::Number) => {
+        YamlValue::Scalar(_, ScalarType::String | ScalarType::Merge) => Ok(Operand::Text),
+        YamlValue::Scalar(_, ScalarType::Number) if value.is_finite_number() => Ok(Operand::Number),
+        YamlValue::Scalar(_, ScalarType::Number) => {
             Err(invalid(value.at, "the number is not finite; put it in quotes"))
         }
-        YamlValue::Scalar(_, YamlScalarType::Boolean) => Ok(Operand::Boolean),
-        YamlValue::Scalar(_, YamlScalarType::Date) => Err(invalid(value.at, "a date needs quotes")),
+        YamlValue::Scalar(_, ScalarType::Boolean) => Ok(Operand::Boolean),
+        YamlValue::Scalar(_, ScalarType::Date) => Err(invalid(value.at, "a date needs quotes")),
         YamlValue::List(_) | YamlValue::Map(_) => Err(invalid(value.at, "expected a value or a list of values")),
     }
 }
 
 /// Returns the operand type after applying a modifier.
-fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleFileError> {
+fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
     let needs = |needed: &str| invalid(value.at, &format!("`{modifier}` needs {needed}"));

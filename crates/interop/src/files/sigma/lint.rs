@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::require::{ensure, is_among, required};
 use super::{condition, detection, invalid};
-use crate::files::part::RuleFileError;
-use crate::files::yaml::{YamlNode, YamlScalarType, YamlValue};
+use crate::files::part::RuleError;
+use crate::files::yaml::{ScalarType, YamlNode, YamlValue};
 
 const TITLE_CHARS_MAX: usize = 256;
 const LEVELS: &str = "informational low medium high critical";
@@ -16,10 +16,10 @@ const CORRELATIONS: &str =
 const COMPARISONS: &str = "gt gte lt lte eq neq";
 
 /// Checks the basic structure of a document, before templates are applied.
-pub(super) fn document(root: &YamlNode) -> Result<(), RuleFileError> {
-    ensure(matches!(root.value, YamlValue::Map(_)), root, "expected `title:` and the other keys of a rule")?;
+pub(super) fn document(root: &YamlNode) -> Result<(), RuleError> {
+    ensure(root.is_map(), root, "expected `title:` and the other keys of a rule")?;
     for (key, value) in root.members().iter().filter(|(key, _)| matches!(key.text(), Some("correlation" | "filter"))) {
-        ensure(matches!(value.value, YamlValue::Map(_)), key, "`correlation` and `filter` must have keys below them")?;
+        ensure(value.is_map(), key, "`correlation` and `filter` must have keys below them")?;
     }
     // pySigma would silently drop the first rule.
     match root.members().iter().filter(|(key, _)| key.text() == Some("title")).nth(1) {
@@ -28,7 +28,7 @@ pub(super) fn document(root: &YamlNode) -> Result<(), RuleFileError> {
     }
 }
 
-pub(super) fn rule(root: &YamlNode) -> Result<(), RuleFileError> {
+pub(super) fn rule(root: &YamlNode) -> Result<(), RuleError> {
     metadata(root)?;
     if let Some(section) = root.get("correlation") {
         return correlation(section);
@@ -48,7 +48,7 @@ pub(super) fn rule(root: &YamlNode) -> Result<(), RuleFileError> {
     detection::check(filter, true)
 }
 
-fn one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleFileError> {
+fn one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {
     let is_known = node.text().is_some_and(|text| is_among(&text.to_ascii_lowercase(), words));
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
@@ -58,7 +58,7 @@ pub(super) fn uuid(text: &str) -> Option<uuid::Uuid> {
     uuid::Uuid::try_parse(text).or_else(|_| uuid::Uuid::try_parse(&text.replace('-', ""))).ok()
 }
 
-fn id(node: &YamlNode) -> Result<(), RuleFileError> {
+fn id(node: &YamlNode) -> Result<(), RuleError> {
     ensure(node.is_string() && node.text().and_then(uuid).is_some(), node, "`id` must be a UUID")
 }
 
@@ -67,10 +67,10 @@ fn is_date(node: &YamlNode) -> bool {
     let format = if text.len() == 10 && text.contains('-') { "%Y-%m-%d" } else { "%Y/%m/%d" };
     let is_plain = text.chars().all(|c| c.is_ascii_digit() || "-/".contains(c));
     let date = jiff::civil::Date::strptime(format, text);
-    node.is(YamlScalarType::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
+    node.is(ScalarType::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
 }
 
-fn metadata(root: &YamlNode) -> Result<(), RuleFileError> {
+fn metadata(root: &YamlNode) -> Result<(), RuleError> {
     let title = required(root, "title")?;
     let fits = title.text().is_none_or(|text| text.chars().count() <= TITLE_CHARS_MAX);
     ensure(fits, title, &format!("`title` has more than {TITLE_CHARS_MAX} characters"))?;
@@ -104,7 +104,7 @@ fn metadata(root: &YamlNode) -> Result<(), RuleFileError> {
     Ok(())
 }
 
-fn correlation(section: &YamlNode) -> Result<(), RuleFileError> {
+fn correlation(section: &YamlNode) -> Result<(), RuleError> {
     let kind = required(section, "type")?;
     one_of(kind, "type", CORRELATIONS)?;
     let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
@@ -115,13 +115,9 @@ fn correlation(section: &YamlNode) -> Result<(), RuleFileError> {
     let optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
         section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
     };
-    optional("generate", |node| node.is(YamlScalarType::Boolean), "true or false")?;
+    optional("generate", |node| node.is(ScalarType::Boolean), "true or false")?;
     optional("group-by", |node| node.is_string() || matches!(node.value, YamlValue::List(_)), "a list of fields")?;
-    let is_maps = |node: &YamlNode| {
-        std::iter::once(node)
-            .chain(node.members().iter().map(|(_, it)| it))
-            .all(|it| matches!(it.value, YamlValue::Map(_)))
-    };
+    let is_maps = |node: &YamlNode| node.is_map() && node.members().iter().all(|(_, fields)| fields.is_map());
     optional("aliases", is_maps, "a map of rules and fields for each alias")?;
     match section.get("condition") {
         None if kind.starts_with("temporal") => Ok(()),
@@ -131,7 +127,7 @@ fn correlation(section: &YamlNode) -> Result<(), RuleFileError> {
 }
 
 /// A condition such as `a and not b`, which must name the same rules as `rules` does.
-fn expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleFileError> {
+fn expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleError> {
     let text = node.text().unwrap_or_default();
     let named: BTreeSet<&str> = condition::words(text).filter(|word| condition::is_operand(word)).collect();
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
@@ -141,7 +137,7 @@ fn expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleFileE
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 
-fn threshold(node: &YamlNode, kind: &str) -> Result<(), RuleFileError> {
+fn threshold(node: &YamlNode, kind: &str) -> Result<(), RuleError> {
     let members = node.distinct_members();
     let others = members.iter().filter(|(key, _)| !is_among(key, "field percentile")).collect::<Vec<_>>();
     let is_count =

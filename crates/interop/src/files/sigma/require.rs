@@ -1,14 +1,14 @@
 //! Basic checks that all parts of a Sigma rule share.
 
 use super::invalid;
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 use crate::files::yaml::YamlNode;
 
-pub(super) fn ensure(holds: bool, node: &YamlNode, cause: &str) -> Result<(), RuleFileError> {
+pub(super) fn ensure(holds: bool, node: &YamlNode, cause: &str) -> Result<(), RuleError> {
     if holds { Ok(()) } else { Err(invalid(node.at, cause)) }
 }
 
-pub(super) fn required<'n>(node: &'n YamlNode, key: &str) -> Result<&'n YamlNode, RuleFileError> {
+pub(super) fn required<'n>(node: &'n YamlNode, key: &str) -> Result<&'n YamlNode, RuleError> {
     node.get(key).ok_or_else(|| invalid(node.at, &format!("`{key}` is missing")))
 }
 

@@ -22,7 +22,7 @@ static TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
 });
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::files) enum YamlScalarType {
+pub(in crate::files) enum ScalarType {
     String,
     Number,
     Boolean,
@@ -32,25 +32,25 @@ pub(in crate::files) enum YamlScalarType {
 }
 
 /// Returns `None` for null. Fails if the scalar looks like a number or date that Python cannot construct.
-pub(super) fn type_of(text: &str) -> Result<Option<YamlScalarType>, &'static str> {
+pub(super) fn type_of(text: &str) -> Result<Option<ScalarType>, &'static str> {
     let may_be_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
     Ok(Some(match text {
         "" | "~" | "null" | "Null" | "NULL" => return Ok(None),
         "=" => return Err("`=` needs quotes"),
-        "<<" => YamlScalarType::Merge,
-        _ if text.len() <= 5 && BOOLEANS.split(' ').any(|word| word == text) => YamlScalarType::Boolean,
-        _ if !may_be_typed => YamlScalarType::String,
+        "<<" => ScalarType::Merge,
+        _ if text.len() <= 5 && BOOLEANS.split(' ').any(|word| word == text) => ScalarType::Boolean,
+        _ if !may_be_typed => ScalarType::String,
         _ if NUMBER.as_ref().is_some_and(|number| number.is_match(text)) => {
             let lacks_digits = ["0x", "0b"].contains(&text.trim_matches(['+', '-', '_']));
             if lacks_digits || text.len() > DIGITS_MAX {
                 return Err("invalid number; put it in quotes");
             }
-            YamlScalarType::Number
+            ScalarType::Number
         }
         _ => match is_real_time(text) {
-            Some(true) => YamlScalarType::Date,
+            Some(true) => ScalarType::Date,
             Some(false) => return Err("invalid date"),
-            None => YamlScalarType::String,
+            None => ScalarType::String,
         },
     }))
 }

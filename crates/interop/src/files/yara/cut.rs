@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::tokens::{Token, YaraTokenKind, tokens};
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 
 /// Maximum operator chain length. The parser builds a chain iteratively, but its tree is dropped recursively.
 const CHAIN_MAX: usize = 4_000;
@@ -77,12 +77,12 @@ impl BracketLevel {
 }
 
 /// Bounds the depth of the tree that the parser would build for a condition.
-pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleFileError> {
+pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleError> {
     let mut outer = Vec::<BracketLevel>::new();
     let mut level = BracketLevel::default();
     let mut previous = None::<&Token<'_>>;
     for token in condition {
-        let refuse = |cause: String| Err(RuleFileError::new(token.start, cause, "split the rule"));
+        let refuse = |cause: String| Err(RuleError::new(token.start, cause, "split the rule"));
         match token.text {
             "(" | "[" => {
                 let is_range = previous.is_some_and(|word| word.text == "in");

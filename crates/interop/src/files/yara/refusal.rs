@@ -1,11 +1,11 @@
 //! Why YARA or YARA-X would not compile a rule that parses. Offsets count from the start of the rule.
 
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 
-pub(super) fn refusal(at: usize, cause: impl Into<String>) -> RuleFileError {
-    RuleFileError::new(at, cause, "correct it until both `yara` and `yr check` accept it")
+pub(super) fn refusal(at: usize, cause: impl Into<String>) -> RuleError {
+    RuleError::new(at, cause, "correct it until both `yara` and `yr check` accept it")
 }
 
-pub(super) fn ensure(holds: bool, at: usize, cause: &str) -> Result<(), RuleFileError> {
+pub(super) fn ensure(holds: bool, at: usize, cause: &str) -> Result<(), RuleError> {
     if holds { Ok(()) } else { Err(refusal(at, cause)) }
 }

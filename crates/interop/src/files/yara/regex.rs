@@ -5,7 +5,7 @@ use regex_syntax::ast::parse::ParserBuilder;
 use regex_syntax::hir::translate::TranslatorBuilder;
 
 use super::refusal::{ensure, refusal};
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 
 /// The longest jump in YARA's regular expression bytecode.
 pub(super) const CODE_BYTES_MAX: usize = 32_000;
@@ -77,7 +77,7 @@ impl CompiledSize {
         }
     }
 
-    pub(super) fn check(self, at: usize) -> Result<(), RuleFileError> {
+    pub(super) fn check(self, at: usize) -> Result<(), RuleError> {
         if self.branches > BRANCHES_MAX {
             let cause = format!("YARA allows at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
             return Err(refusal(at, cause));
@@ -87,7 +87,7 @@ impl CompiledSize {
 }
 
 /// Checks an expression in a condition. `source` is the text of the rule.
-pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleFileError> {
+pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleError> {
     let at = regex.span.start;
     let literal = source.get(regex.span.clone()).unwrap_or_default();
     let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
@@ -119,7 +119,7 @@ pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleFileError> {
 }
 
 /// Checks an expression among the strings of a rule.
-pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), RuleFileError> {
+pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), RuleError> {
     check(regex, source)?;
     let has = |wanted: bool| {
         any(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))

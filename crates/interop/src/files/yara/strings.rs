@@ -8,12 +8,12 @@ use boreal_parser::rule::{VariableDeclaration, VariableDeclarationValue, Variabl
 use super::refusal::{ensure, refusal};
 use super::regex::{self, CODE_BYTES_MAX, CompiledSize};
 use super::tokens::{Token, tokens};
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 
 /// YARA's default limit on the strings of a rule.
 const STRINGS_MAX: usize = 10_000;
 
-pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleFileError> {
+pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleError> {
     if strings.len() > STRINGS_MAX {
         return Err(refusal(0, format!("the rule has more than {STRINGS_MAX} strings")));
     }
@@ -30,7 +30,7 @@ pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(),
     })
 }
 
-fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), RuleFileError> {
+fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), RuleError> {
     ensure(length > 0, at, "the string is empty")?;
     let Some(base64) = &modifiers.base64 else { return Ok(()) };
     ensure(length >= 3, at, "YARA-X needs at least 3 bytes for `base64`")?;

@@ -53,8 +53,7 @@ fn next(rest: &str) -> Option<(YaraTokenKind, usize)> {
         [b'"', ..] => (YaraTokenKind::Literal, quoted(rest, b'"')),
         // YARA divides with a backslash, so any other slash begins a regular expression.
         [b'/', ..] => (YaraTokenKind::Literal, run(quoted(rest, b'/'), |flag| b"is".contains(flag))),
-        [b'!', b'=', ..] => (YaraTokenKind::Mark, 2),
-        [b'.', b'.', ..] => (YaraTokenKind::Mark, 2),
+        [b'!', b'=', ..] | [b'.', b'.', ..] => (YaraTokenKind::Mark, 2),
         [b'$', ..] => {
             let name = run(1, is_word);
             (YaraTokenKind::Pattern, name + usize::from(rest.as_bytes().get(name) == Some(&b'*')))

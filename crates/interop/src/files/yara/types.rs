@@ -1,12 +1,13 @@
 //! Checks the types and constants of a condition. It passes only if both YARA and YARA-X would compile it.
 
 use boreal_parser::expression::{
-    Expression, ExpressionKind, ForIterator, ForSelection, Identifier, IdentifierOperationType, VariableSet,
+    Expression, ExpressionKind as E, ExpressionKind, ForIterator, ForSelection, Identifier, IdentifierOperationType,
+    VariableSet,
 };
 
 use super::refusal::{ensure, refusal};
 use super::{modules, regex, words};
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 use crate::labelling::printable;
 
 /// Maximum operator depth. YARA-X's parser fails before 1,000.
@@ -47,15 +48,15 @@ impl YaraType {
     }
 
     fn describe(&self) -> String {
-        match self {
-            Self::Integer(_) => "an integer".to_owned(),
-            Self::Float => "a float".to_owned(),
-            Self::Text => "a string".to_owned(),
-            Self::Regex => "a regular expression".to_owned(),
-            Self::Boolean | Self::Rule | Self::Flag => "a boolean".to_owned(),
-            Self::Member(path) => format!("`{path}`"),
-            Self::Unknown => "an external value".to_owned(),
-        }
+        String::from(match self {
+            Self::Integer(_) => "an integer",
+            Self::Float => "a float",
+            Self::Text => "a string",
+            Self::Regex => "a regular expression",
+            Self::Boolean | Self::Rule | Self::Flag => "a boolean",
+            Self::Member(path) => return format!("`{path}`"),
+            Self::Unknown => "an external value",
+        })
     }
 
     const fn is_number(&self) -> bool {
@@ -85,7 +86,7 @@ pub(super) fn check(
     condition: &Expression,
     source: &str,
     resolve: &dyn Fn(usize, &str) -> Option<YaraType>,
-) -> Result<(), RuleFileError> {
+) -> Result<(), RuleError> {
     TypeChecker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }.truth(condition)
 }
 
@@ -101,7 +102,6 @@ struct TypeChecker<'r> {
 
 /// The operands of a unary or binary operator.
 fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
-    use ExpressionKind as E;
     match &expression.expr {
         E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {
             Some((&**operand, None))
@@ -129,7 +129,6 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
 
 /// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
 fn result(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
-    use ExpressionKind as E;
     let are_numbers = left.is_number() && right.is_number();
     let are_texts = left.is_text() && right.is_text();
     let has = |wanted: &YaraType| left == wanted || right == wanted;
@@ -152,7 +151,6 @@ fn result(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Optio
 
 /// Folds integer constants. Both compilers do so too, and reject a rule if it fails.
 fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Result<Option<i64>, &'static str> {
-    use ExpressionKind as E;
     let (left, right) = match (operator, left, right) {
         (E::Div(..) | E::Mod(..), _, Some(0)) => return Err("division by zero"),
         (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => return Err("a shift by a negative number"),
@@ -181,13 +179,13 @@ const fn is_truth(found: &YaraType) -> bool {
     !matches!(found, YaraType::Regex | YaraType::Member(_))
 }
 
-fn mismatch(expression: &Expression, wanted: &str, found: &YaraType) -> RuleFileError {
+fn mismatch(expression: &Expression, wanted: &str, found: &YaraType) -> RuleError {
     refusal(expression.span.start, format!("expected {wanted}, not {}", found.describe()))
 }
 
 impl TypeChecker<'_> {
     /// Walks left operands iteratively, because a long operator chain would overflow the stack.
-    fn expression(&mut self, mut first: &Expression) -> Result<YaraType, RuleFileError> {
+    fn expression(&mut self, mut first: &Expression) -> Result<YaraType, RuleError> {
         let mut chain = Vec::new();
         let outer = self.depth;
         while let Some((left, right)) = operands(first) {
@@ -207,12 +205,7 @@ impl TypeChecker<'_> {
         Ok(left)
     }
 
-    fn apply(
-        &self,
-        operator: &Expression,
-        left: &YaraType,
-        right: Option<&YaraType>,
-    ) -> Result<YaraType, RuleFileError> {
+    fn apply(&self, operator: &Expression, left: &YaraType, right: Option<&YaraType>) -> Result<YaraType, RuleError> {
         let at = operator.span.start;
         let kind = &operator.expr;
         if let ExpressionKind::Matches(_, pattern) = kind {
@@ -230,8 +223,7 @@ impl TypeChecker<'_> {
         }
     }
 
-    fn operand(&mut self, expression: &Expression) -> Result<YaraType, RuleFileError> {
-        use ExpressionKind as E;
+    fn operand(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
         let at = expression.span.start;
         match &expression.expr {
             E::Integer(value) => Ok(YaraType::Integer(Some(*value))),
@@ -255,8 +247,7 @@ impl TypeChecker<'_> {
         }
     }
 
-    fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleFileError> {
-        use ExpressionKind as E;
+    fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
         match test {
             E::And(operands) | E::Or(operands) => operands.iter().try_for_each(|operand| self.truth(operand)),
             E::Variable(name) => self.string(at, name),
@@ -310,13 +301,13 @@ impl TypeChecker<'_> {
         }
     }
 
-    fn truth(&mut self, expression: &Expression) -> Result<(), RuleFileError> {
+    fn truth(&mut self, expression: &Expression) -> Result<(), RuleError> {
         let found = self.expression(expression)?;
         if is_truth(&found) { Ok(()) } else { Err(mismatch(expression, "a truth value", &found)) }
     }
 
     /// The value of an integer, if it is constant.
-    fn integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleFileError> {
+    fn integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleError> {
         match self.expression(expression)? {
             YaraType::Integer(Some(value)) if value < least => {
                 Err(refusal(expression.span.start, format!("the number must be at least {least}")))
@@ -327,28 +318,23 @@ impl TypeChecker<'_> {
         }
     }
 
-    fn range(&mut self, from: &Expression, to: &Expression) -> Result<(), RuleFileError> {
+    fn range(&mut self, from: &Expression, to: &Expression) -> Result<(), RuleError> {
         let bounds = self.integer(from, 0)?.zip(self.integer(to, 0)?);
         ensure(bounds.is_none_or(|(from, to)| from <= to), from.span.start, "the range ends before it begins")
     }
 
-    fn string(&self, at: usize, name: &str) -> Result<(), RuleFileError> {
+    fn string(&self, at: usize, name: &str) -> Result<(), RuleError> {
         ensure(self.has_string || !name.is_empty(), at, "a string without a name is used outside `for` and `of`")
     }
 
-    fn strings(
-        &mut self,
-        selection: &ForSelection,
-        set: &VariableSet,
-        may_be_percent: bool,
-    ) -> Result<(), RuleFileError> {
+    fn strings(&mut self, selection: &ForSelection, set: &VariableSet, may_be_percent: bool) -> Result<(), RuleError> {
         match set.elements.iter().find(|element| element.name.is_empty() && !element.is_wildcard) {
             Some(element) => Err(refusal(element.span.start, "`$` names no string")),
             None => self.quantity(selection, may_be_percent),
         }
     }
 
-    fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), RuleFileError> {
+    fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), RuleError> {
         let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
         let value = self.integer(expr, i64::from(*as_percent))?;
         let at = expr.span.start;
@@ -356,7 +342,7 @@ impl TypeChecker<'_> {
         ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
     }
 
-    fn body(&mut self, body: &Expression) -> Result<(), RuleFileError> {
+    fn body(&mut self, body: &Expression) -> Result<(), RuleError> {
         self.loops += 1;
         if self.loops > LOOPS_MAX {
             return Err(refusal(body.span.start, format!("more than {LOOPS_MAX} loops are nested")));
@@ -367,7 +353,7 @@ impl TypeChecker<'_> {
     }
 
     /// The types of a loop's variables. An unknown collection is assumed to be an array.
-    fn items(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleFileError> {
+    fn items(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
         match iterator {
             ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![YaraType::Integer(None)]),
             ForIterator::List(items) => {
@@ -397,7 +383,7 @@ impl TypeChecker<'_> {
         }
     }
 
-    fn identifier(&mut self, identifier: &Identifier) -> Result<YaraType, RuleFileError> {
+    fn identifier(&mut self, identifier: &Identifier) -> Result<YaraType, RuleError> {
         // The parser saw the name with its underscores masked.
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
@@ -411,12 +397,7 @@ impl TypeChecker<'_> {
     }
 
     /// The type of a field, an element or a call.
-    fn step(
-        &mut self,
-        owner: YaraType,
-        operation: &IdentifierOperationType,
-        at: usize,
-    ) -> Result<YaraType, RuleFileError> {
+    fn step(&mut self, owner: YaraType, operation: &IdentifierOperationType, at: usize) -> Result<YaraType, RuleError> {
         use IdentifierOperationType::{FunctionCall, Subfield, Subscript};
         let has = |path: &str, rest: &str| modules::exists(&format!("{path}{rest}"));
         match (operation, owner) {

@@ -6,7 +6,7 @@ use boreal_parser::rule::Rule;
 
 use super::refusal::{ensure, refusal};
 use super::tokens::{Token, YaraTokenKind};
-use crate::files::part::RuleFileError;
+use crate::files::part::RuleError;
 use crate::labelling::printable;
 
 /// YARA's limit on a name. Rule sets repeat a name for each wildcard that matches it.
@@ -25,7 +25,7 @@ pub(super) fn is_keyword(word: &str) -> bool {
 }
 
 /// `code` are the tokens of the rule, which begins at `start`.
-pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), RuleFileError> {
+pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
     let mut modifiers = code.iter().take_while(|token| token.text != "rule").map(|token| token.text);
     let mut seen = BTreeSet::new();
     ensure(modifiers.all(|modifier| seen.insert(modifier)), 0, "`private` or `global` appears twice")?;
