@@ -76,11 +76,9 @@ pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) ->
         TransferCommand::Resend { name, from } => {
             let request = ResendRequest { name: name.clone(), from: *from };
             let answer: ExportStatus = client.post("/v1/transfers/resend", &request)?;
-            output.finish(&answer, |answer| {
-                format!(
-                    "Resending to {} the current state of all objects from file {from} onwards.",
-                    clean(&answer.target.name)
-                )
+            let name = clean(&answer.target.name);
+            output.finish(&answer, |_| {
+                format!("Resending to {name} the current state of all objects from file {from} onwards.")
             })
         }
         TransferCommand::Resume { partner, reason } => {

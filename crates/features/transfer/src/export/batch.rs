@@ -27,7 +27,7 @@ const REMOVALS_PAGE: usize = 4_096;
 /// Intervals between full scans, which catch changes that the feed omits. The shorter one applies under time-dependent rules.
 const SWEEP_EVERY_S: u64 = 86_400;
 const VOLATILE_SWEEP_EVERY_S: u64 = 600;
-/// Upper bound on an object's size in a file, excluding its view and its origin's share.
+/// Upper bound on the proofs and framing per object in a file. Its content and its publisher's log record are counted separately.
 const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
 
 pub(super) struct ExportCollector<'a, 'l> {
@@ -86,7 +86,7 @@ impl ExportCollector<'_, '_> {
         Ok(CollectedFile { is_complete, ..self.gathered })
     }
 
-    /// A new transfer starts at the head of the feed and leaves older objects to a sweep, so that they do not delay new ones.
+    /// Where to continue in the change feed. A new transfer starts at the end, and finds older objects by a lower-priority scan.
     fn positions(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
         let mut at = match self.ledger.state.positions.clone() {
             Some(at) => at,

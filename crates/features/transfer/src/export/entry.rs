@@ -70,7 +70,7 @@ impl ExportEntry {
 
     /// Whether the receiver needs this view.
     pub(super) fn lacks(&self, view: &TransferDisclosure) -> bool {
-        // The receiver treats these two classes as final, even for the parts of the version that remain after an erasure.
+        // After a withdrawal for personal data or by legal order, the receiver never accepts any part of that version again.
         let bars = |known: &SentWithdrawal| {
             known.version >= view.version && matches!(known.class.0, Class::PersonalData | Class::LegalOrder)
         };

@@ -170,7 +170,7 @@ impl ExportJob {
     ) -> Result<StepProgress, ConnectorFailure> {
         let log = &*self.log;
         let access = &*self.context.access;
-        // Read membership before the chain, so that a roster that reinstates an origin is sent no later than its objects.
+        // Order matters: if a new roster reinstates a hub in between, that hub's objects must not be sent before the roster is.
         let membership = log.membership.snapshot();
         let members = partner_members(&self.context.storage, key.receiver.consortium)?;
         let receiver_suspension = members.suspension(&key.receiver.hub, log.now());
@@ -203,26 +203,19 @@ impl ExportJob {
         let request = Arc::new(());
         let mut checkpoints = CoveringCheckpoints::new(log);
         let now = log.now();
-        let reader = access
-            .reader(
-                terms.principal,
-                OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All),
-                Arc::downgrade(&request),
-            )
-            .across(terms.boundary);
+        let target = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All);
+        let reader = access.reader(terms.principal, target, Arc::downgrade(&request)).across(terms.boundary);
         let mut gathered = CollectedFile::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
-        let is_paused = terms.paused.is_some();
-        let started = Instant::now();
         let batch = ExportCollector {
             access,
             membership: &membership,
             reader: &reader,
             ledger,
             checkpoints: &mut checkpoints,
-            is_paused,
+            is_paused: terms.paused.is_some(),
             now,
-            started,
+            started: Instant::now(),
             gathered,
         };
         let mut gathered = batch.gather(!memory.has_swept)?;

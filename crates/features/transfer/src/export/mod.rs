@@ -74,7 +74,7 @@ impl HubFeature for TransferExporter {
 }
 
 impl GatewayData for TransferExporter {
-    /// The ledger has no content, and the files are encrypted to the receiver.
+    /// There is no personal data to find: the ledger has no content, and the files are encrypted to the receiver.
     fn search(&self, _: &SubjectValueMatcher, _: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         Ok(())
     }
@@ -83,10 +83,8 @@ impl GatewayData for TransferExporter {
         let mut recipients = Vec::new();
         for job in &self.jobs {
             if job.has_sent(object)? {
-                recipients.push(SubjectDataRecipient {
-                    name: format!("transfer {}", job.config.name),
-                    how: "pushed".to_owned(),
-                });
+                let name = format!("transfer {}", job.config.name);
+                recipients.push(SubjectDataRecipient { name, how: "pushed".to_owned() });
             }
         }
         Ok(recipients)

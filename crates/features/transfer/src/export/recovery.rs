@@ -1,7 +1,7 @@
 //! Reconciles the ledger with this hub's log after a restore, so that no file number is reused.
 //!
-//! A restore rolls the ledger back, but the log is recovered from other hubs, and has a private leaf for each file. A recovered
-//! opening shows what was sent. Any private leaf without an opening may have been a file, so a number is skipped for it.
+//! A restore rolls the ledger back, but the log is recovered from other hubs, and has a private leaf for each file. If the leaf's
+//! content (its opening) was recovered, it shows what was sent. If not, the leaf may have been a file, so one number is skipped.
 
 use std::collections::BTreeMap;
 

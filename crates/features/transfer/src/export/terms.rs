@@ -38,23 +38,19 @@ pub(super) struct PermissionInputs<'a> {
 }
 
 impl PermissionInputs<'_> {
-    /// Fails only if the transfer was never valid. Otherwise the last valid permissions are kept, as withdrawals must always be
-    /// sent.
+    /// Works out what may be sent now. If the settings became invalid, the last valid ones still let withdrawals be sent.
     pub(super) fn terms(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
-        let link = roster
-            .hub(&self.log.me)
-            .map(PartnerLinkKind::of)
-            .ok_or_else(|| Problem::new("this hub is not in the roster"))?;
+        let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
+        let link = PartnerLinkKind::of(hub);
         let (partner, roster_problem) = match self.partner(link, state) {
             Ok(partner) => {
                 let ceiling = partner.as_ref().map_or(link.ceiling_max(), |partner| partner.ceiling);
-                let boundary = if link == PartnerLinkKind::Bridge {
+                state.boundary = Some(if link == PartnerLinkKind::Bridge {
                     TransferBoundary::Bridge(ceiling)
                 } else {
                     TransferBoundary::AirGap(ceiling)
-                };
-                state.boundary = Some(boundary);
+                });
                 (partner, None)
             }
             Err(problem) => (None, Some(problem)),
@@ -85,12 +81,8 @@ impl PermissionInputs<'_> {
         if self.receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
-        let invalid = |error| {
-            Problem::hinted(
-                error,
-                "the officers list partners with `cresset-pki roster next --partner`; check `partner`",
-            )
-        };
+        let hint = "the officers list partners with `cresset-pki roster next --partner`; check `partner`";
+        let invalid = |error| Problem::hinted(error, hint);
         let partners = Partners::of_chain(self.chain).map_err(invalid)?;
         let is_needed = link == PartnerLinkKind::Bridge || matches!(state.boundary, Some(TransferBoundary::Bridge(_)));
         let listed = partners.of_consortium(&self.receiver.consortium).map(|partner| &partner.name);

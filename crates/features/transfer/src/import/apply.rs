@@ -4,7 +4,7 @@
 //! which is idempotent. Only then is the number marked as imported. A crash or error in between thus leaves a file that is applied
 //! again, or a gap that a resend fills, and no older file can undo the changes.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
 
 use cresset_federation::{Transfer, TransferDenial, Withdrawal};
 use cresset_gateway::HubInfo;
@@ -124,17 +124,13 @@ impl Importer<'_> {
         uuid: ObjectUuid,
         change: impl FnOnce(&mut ObjectImportHistory) -> Option<T>,
     ) -> Result<Option<T>, ServiceError> {
-        Ok(match changed.entry(uuid) {
-            btree_map::Entry::Occupied(known) => change(known.into_mut()),
-            btree_map::Entry::Vacant(new) => {
-                let mut history = self.rows.history(&uuid)?;
-                let result = change(&mut history);
-                if result.is_some() {
-                    new.insert(history);
-                }
-                result
-            }
-        })
+        if let Some(known) = changed.get_mut(&uuid) {
+            return Ok(change(known));
+        }
+        let mut history = self.rows.history(&uuid)?;
+        let result = change(&mut history);
+        changed.extend(result.is_some().then_some((uuid, history)));
+        Ok(result)
     }
 
     /// Tries every withdrawal, even if some fail.

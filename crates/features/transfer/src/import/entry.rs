@@ -29,7 +29,7 @@ impl ImportAgreement {
         };
         let partners = Partners::of_chain(chain).unwrap_or_default();
         match partners.named(name).filter(|_| matches!(error, PartnersError::OtherHub { .. })) {
-            // A hub without earlier imports was not replaced but may be named later, so it leaves the files untouched.
+            // The roster names another hub for this partner. This hub counts as replaced only if it has imported files before.
             Some(listed) if !PartnerStore::new(storage, listed.consortium).state()?.senders.is_empty() => {
                 let partner = Partner { hub: me, ..listed.clone() };
                 partner.check(chain.effective().body()).map_err(|error| {

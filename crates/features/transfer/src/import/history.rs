@@ -50,7 +50,7 @@ pub(super) enum PublicationState {
     Withdrawn(#[n(0)] FilePosition),
 }
 
-/// The newest view of an object, and its withdrawals. It holds no content.
+/// Which file last sent an object, and which files withdrew it. Holds no content.
 #[derive(Debug, Default, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct ObjectImportHistory {
@@ -66,7 +66,7 @@ impl ObjectImportHistory {
         self.view.is_some_and(|(at, newest)| newest == version && at.is_after(&place))
     }
 
-    /// Records a view. Returns `false` if a later file has superseded it.
+    /// Records that a file contains this version. Returns `false` if a later file has already replaced or withdrawn it.
     pub(super) fn add_view(&mut self, place: FilePosition, version: ObjectVersion) -> bool {
         let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&place) && version <= *last);
         let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&place));
@@ -76,8 +76,7 @@ impl ObjectImportHistory {
         is_newest
     }
 
-    /// Records a withdrawal and returns the highest version to withdraw now. Returns `None` if nothing changes, as for most
-    /// repeats.
+    /// Records a withdrawal and returns the highest version to withdraw now. `None` if nothing changes, as for most repeats.
     pub(super) fn add_withdrawal(
         &mut self,
         place: FilePosition,

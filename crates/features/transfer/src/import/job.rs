@@ -87,11 +87,7 @@ impl ImportJob {
         config: &ImportConfig,
     ) -> Self {
         let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
-        let work = ImportWorkState {
-            directory: ImportDirectory::new(config.directory.clone()),
-            chain: None,
-            terms: Default::default(),
-        };
+        let directory = ImportDirectory::new(config.directory.clone());
         Self {
             config: config.clone(),
             handle: ConnectorHandle::new(&context.hub, KIND, &config.partner, ConnectorDirection::Pull, schedule),
@@ -102,7 +98,7 @@ impl ImportJob {
             key: key.clone(),
             verifier: CachingVerifier::default(),
             started: context.hub.now(),
-            work: Mutex::new(work),
+            work: Mutex::new(ImportWorkState { directory, chain: None, terms: Default::default() }),
             status: Mutex::default(),
         }
     }
@@ -114,8 +110,7 @@ impl ImportJob {
 
     /// Imports the files that are due. It blocks.
     pub(super) fn poll(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
-        let mut guard = self.work.lock();
-        let work = &mut *guard;
+        let work = &mut *self.work.lock();
         let entry = self.entry()?;
         let rows = PartnerStore::new(&self.storage, entry.partner.consortium);
         let mut state = rows.state()?;

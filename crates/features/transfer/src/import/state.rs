@@ -22,7 +22,7 @@ use super::status::{ImportTotals, PartnerLogFork, RejectedFile, SkippedObject};
 const STATE: &str = "state";
 const HEADS: &str = "heads";
 const CHAIN: &str = "chain";
-/// Upper bound on the encoded size of a [`ObjectImportHistory`].
+/// Upper bound on the encoded size of an [`ObjectImportHistory`].
 const HISTORY_BYTES_MAX: usize = 4 << 10;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -83,15 +83,11 @@ impl PartnerStore {
     }
 
     pub(super) fn state(&self) -> Result<PartnerImportState, ServiceError> {
-        self.values
-            .get(STATE)?
-            .map_or(Ok(PartnerImportState::default()), |bytes| serde_json::from_slice(&bytes).map_err(damaged))
+        decode_or_default(self.values.get(STATE)?, |bytes| serde_json::from_slice(bytes))
     }
 
     pub(super) fn heads(&self) -> Result<PartnerLogHeads, ServiceError> {
-        self.values
-            .get(HEADS)?
-            .map_or(Ok(PartnerLogHeads::default()), |bytes| PartnerLogHeads::from_bytes(&bytes).map_err(damaged))
+        decode_or_default(self.values.get(HEADS)?, PartnerLogHeads::from_bytes)
     }
 
     /// Loads and reverifies the partner's roster chain. Times are not rechecked, because they were checked on arrival.
@@ -102,9 +98,7 @@ impl PartnerStore {
     }
 
     pub(super) fn members(&self) -> Result<PartnerMembers, ServiceError> {
-        self.members
-            .get(&self.partner.to_string())?
-            .map_or(Ok(PartnerMembers::default()), |bytes| minicbor::decode(&bytes).map_err(damaged))
+        decode_or_default(self.members.get(&self.partner.to_string())?, |bytes| minicbor::decode(bytes))
     }
 
     pub(super) fn set_members(&self, members: &PartnerMembers) -> Result<(), ServiceError> {
@@ -116,19 +110,14 @@ impl PartnerStore {
     }
 
     pub(super) fn history(&self, uuid: &ObjectUuid) -> Result<ObjectImportHistory, ServiceError> {
-        let bytes = self.values.get(&history_name(uuid))?;
-        bytes.map_or(Ok(ObjectImportHistory::default()), |bytes| {
-            codec::decode(&bytes, HISTORY_BYTES_MAX).map_err(damaged)
-        })
+        decode_or_default(self.values.get(&history_name(uuid))?, |bytes| codec::decode(bytes, HISTORY_BYTES_MAX))
     }
 
     pub(super) fn write(&self, state: &PartnerImportState, changes: ImportChanges<'_>) -> Result<(), ServiceError> {
         let mut rows = vec![(STATE.to_owned(), serde_json::to_vec(state).map_err(ServiceError::internal)?)];
         rows.extend(changes.heads.map(|heads| (HEADS.to_owned(), heads.to_bytes())));
         rows.extend(changes.chain.map(|chain| (CHAIN.to_owned(), chain.to_file().to_bytes())));
-        rows.extend(
-            changes.publications.iter().map(|(digest, known)| (publication_name(digest), codec::encode(known))),
-        );
+        rows.extend(changes.publications.iter().map(|(digest, row)| (publication_name(digest), codec::encode(row))));
         rows.extend(changes.histories.iter().map(|(uuid, history)| (history_name(uuid), codec::encode(history))));
         Ok(self.values.apply(rows.into_iter().map(|(name, value)| (name, Some(value))))?)
     }
@@ -145,6 +134,13 @@ pub(super) fn publication_name(digest: &PublicationDigest) -> String {
 
 pub(super) fn history_name(uuid: &ObjectUuid) -> String {
     format!("object/{uuid}")
+}
+
+fn decode_or_default<T: Default, E: std::fmt::Display>(
+    row: Option<Vec<u8>>,
+    decode: impl FnOnce(&[u8]) -> Result<T, E>,
+) -> Result<T, ServiceError> {
+    row.map_or_else(|| Ok(T::default()), |bytes| decode(&bytes).map_err(damaged))
 }
 
 fn damaged(error: impl std::fmt::Display) -> ServiceError {
