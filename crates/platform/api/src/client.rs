@@ -74,11 +74,6 @@ impl ControlClient {
         block_on(async { timeout(ANSWER_TIMEOUT, response).await })?.map_err(|_| ClientError::Silent)?
     }
 
-    async fn connect(&self) -> Result<UnixStream, ClientError> {
-        let unreachable = |source| ClientError::Unreachable { socket: self.socket.clone(), source };
-        UnixStream::connect(&self.socket).await.map_err(unreachable)
-    }
-
     /// Streams `body` in a `POST`. There is no timeout, because the hub's work grows with the file.
     pub fn send<T: DeserializeOwned>(
         &self,
@@ -118,7 +113,9 @@ impl ControlClient {
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let (mut sender, connection) = handshake::<_, B>(TokioIo::new(self.connect().await?)).await?;
+        let unreachable = |source| ClientError::Unreachable { socket: self.socket.clone(), source };
+        let stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
+        let (mut sender, connection) = handshake::<_, B>(TokioIo::new(stream)).await?;
         // The task ends when the runtime is dropped.
         tokio::spawn(connection);
         let response = sender.send_request(request).await?;
@@ -160,13 +157,16 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
 }
 
 impl QueryStringBuilder {
+    /// Starts a query string; see [`Self::with`].
+    pub fn of(name: &str, value: Option<impl ToString>) -> Self {
+        Self::default().with(name, value)
+    }
+
     /// Adds a parameter if there is a value.
     pub fn with(mut self, name: &str, value: Option<impl ToString>) -> Self {
         if let Some(value) = value {
-            self.0.push(if self.0.is_empty() { '?' } else { '&' });
-            self.0.push_str(name);
-            self.0.push('=');
-            self.0.push_str(&percent_encode(&value.to_string()));
+            let separator = if self.0.is_empty() { '?' } else { '&' };
+            self.0 += &format!("{separator}{name}={}", percent_encode(&value.to_string()));
         }
         self
     }

@@ -159,8 +159,7 @@ impl OperatorActionLog {
     }
 
     fn change_brake<T>(&self, change: impl FnOnce(&mut OperatorRestrictions) -> T) -> Result<T, ServiceError> {
-        let changed = self.log.membership.order(self.log.now(), change);
-        changed.map_err(ServiceError::internal)
+        self.log.membership.order(self.log.now(), change).map_err(ServiceError::internal)
     }
 
     /// Lists the most recent operator actions, oldest first.
@@ -179,11 +178,8 @@ impl OperatorActionLog {
         let mut found = Vec::new();
         self.for_each(|OperatorActionRecord { order, by }| {
             if needle.is_in(&order) || needle.is_in(&by.reason) {
-                found.push(format!(
-                    "the action of user {} at {} in `cresset orders`: auditors rely on that record",
-                    by.uid,
-                    time(by.at)
-                ));
+                let action = format!("the action of user {} at {}", by.uid, time(by.at));
+                found.push(format!("{action} in `cresset orders`: auditors rely on that record"));
             }
         })?;
         Ok(found)

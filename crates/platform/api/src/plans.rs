@@ -67,7 +67,7 @@ pub struct PlanApprovalService {
     orders: OperatorActionLog,
 }
 
-/// Maximum of units times hubs for a plan that is shown without its document.
+/// Maximum number of decisions (one per unit and hub) in a plan that is shown without its document.
 const DRAWN_MAX: u64 = 1 << 20;
 
 impl PlanApprovalService {
@@ -123,7 +123,7 @@ impl PlanApprovalService {
         self.approve_if(user, query.reason, file, |plan| self.check_fit(native, plan))
     }
 
-    /// Records the approval of an attachment's manifest, which the hub generated and which therefore skips intake.
+    /// Records the approval of a plan to share an attachment. The hub wrote `manifest` itself, so it needs no normalising.
     pub fn approve_manifest(
         &self,
         caller: Caller,

@@ -43,17 +43,15 @@ pub async fn read_as_account<T: Send + 'static>(
     .await
 }
 
-/// The account with a name or id; without one, a person of the own organisation.
+/// Looks an account up by name or id. With `None`, returns the permissions of a person in the hub's own organisation.
 pub fn principal_of(context: &GatewayContext, account: Option<&str>) -> Result<Principal, ServiceError> {
-    Ok(match account {
-        Some(name) => account_named(context, name)?,
-        None => Principal {
-            account: AccountId::of_connector("the operator"),
-            organisation: ObjectUuid([0; 16]),
-            client: Client::new(ClientKind::Person),
-            assets: None,
-        },
-    })
+    let operator = || Ok(internal_principal("the operator", Client::new(ClientKind::Person)));
+    account.map_or_else(operator, |name| account_named(context, name))
+}
+
+/// The identity under which a command reads when it has no account. `name` determines its id in the access log.
+pub fn internal_principal(name: &str, client: Client) -> Principal {
+    Principal { account: AccountId::of_connector(name), organisation: ObjectUuid([0; 16]), client, assets: None }
 }
 
 /// The account with a name or id.

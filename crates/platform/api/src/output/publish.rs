@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use cresset_hub::publish::response::{
-    DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse, PublishedObject, UnitLabel,
+    DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse, PublishedObject,
 };
 use cresset_hub::text::{clean, span, time};
 use cresset_interop::ListLayout;
@@ -35,24 +35,15 @@ pub struct FileOutcome {
 }
 
 impl FileOutcome {
-    pub fn read(path: &Path, format: &'static str, objects: Vec<String>) -> Self {
-        Self { path: path.display().to_string(), format: Some(format), objects, ..Self::default() }
-    }
-
-    pub fn with_layout(self, layout: Option<ListLayout>) -> Self {
-        Self { layout, ..self }
+    pub fn read(path: &Path, format: &'static str, objects: Vec<String>, layout: Option<ListLayout>) -> Self {
+        Self { path: path.display().to_string(), format: Some(format), objects, layout, ..Self::default() }
     }
 
     pub fn failed(error: &CommandError) -> Self {
-        match error {
-            CommandError::Input { path, cause, hint } => Self {
-                path: path.display().to_string(),
-                error: Some(cause.clone()),
-                hint: hint.clone(),
-                ..Self::default()
-            },
-            other => Self { error: Some(other.to_string()), ..Self::default() },
-        }
+        let CommandError::Input { path, cause, hint } = error else {
+            return Self { error: Some(error.to_string()), ..Self::default() };
+        };
+        Self { path: path.display().to_string(), error: Some(cause.clone()), hint: hint.clone(), ..Self::default() }
     }
 }
 
@@ -107,9 +98,6 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
     format!("\n{all} {noun}: {shared} for other hubs, {at_home} for none, {refused} refused\n")
 }
 
-/// A hub's released units, withheld units with their rules, and delivery method. Hubs are grouped by this.
-type HubReleaseSummary<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, DeliveryMethod);
-
 /// Renders the result for one object.
 pub fn object(object: &PublishedObject) -> String {
     let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, counted(object.units, "unit"));
@@ -128,17 +116,12 @@ pub fn object(object: &PublishedObject) -> String {
     let mut warnings = Table::new(2);
     object.warnings.iter().for_each(|warning| warnings.row(["warning", warning]));
     out.push_str(&warnings.render());
-    for (hubs, (released, held, carrier)) in blocks(&object.hubs) {
-        out.push('\n');
-        out.push_str(&heading(&hubs, released.len(), object.units, carrier));
-        out.push_str(&fates(&released, &held));
+    for (_, hubs) in alike(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
+        let Some(first) = hubs.first() else { continue };
+        out += &format!("\n{}{}", heading(&hubs, first.released.len(), object.units, first.carrier), fates(first));
     }
-    let rules: BTreeMap<&str, &str> = object
-        .hubs
-        .iter()
-        .flat_map(|hub| hub.held.iter())
-        .map(|held| (held.rule.as_str(), held.words.as_str()))
-        .collect();
+    let held = object.hubs.iter().flat_map(|hub| hub.held.iter());
+    let rules: BTreeMap<&str, &str> = held.map(|held| (held.rule.as_str(), held.words.as_str())).collect();
     let mut table = Table::new(4);
     rules.iter().for_each(|(rule, words)| table.row([rule, words]));
     out.push_str(&table.section("Rules that held units back"));
@@ -172,12 +155,8 @@ fn consequences(object: &PublishedObject) -> String {
                 "NOT told that it is superseded: contact them, or publish this again once they can be sent to"
             }
         };
-        lines.push(format!(
-            "Version {} ({}) is at {}: {outcome}.",
-            earlier.version,
-            earlier.tlp,
-            earlier.hubs.join(", ")
-        ));
+        let hubs = earlier.hubs.join(", ");
+        lines.push(format!("Version {} ({}) is at {hubs}: {outcome}.", earlier.version, earlier.tlp));
     }
     lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
 }
@@ -195,26 +174,10 @@ fn questions(object: &PublishedObject) -> String {
         + &rules.section("A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)")
 }
 
-/// Groups hubs with identical results, keeping their order.
-fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, HubReleaseSummary<'_>)> {
-    let mut blocks: Vec<(Vec<&HubRelease>, HubReleaseSummary<'_>)> = Vec::new();
-    for hub in hubs {
-        let released: Vec<_> = hub.released.iter().collect();
-        let held: Vec<_> = hub.held.iter().map(|held| (&held.unit, held.rule.as_str())).collect();
-        let key = |(released, held, carrier): &HubReleaseSummary<'_>| {
-            let positions: Vec<usize> = released.iter().map(|unit| unit.position).collect();
-            let held: Vec<(usize, String)> =
-                held.iter().map(|(unit, rule)| (unit.position, (*rule).to_owned())).collect();
-            (positions, held, *carrier)
-        };
-        let fate = (released, held, hub.carrier);
-        let same = key(&fate);
-        match blocks.iter_mut().find(|(_, known)| key(known) == same) {
-            Some((members, _)) => members.push(hub),
-            None => blocks.push((vec![hub], fate)),
-        }
-    }
-    blocks
+/// Hubs are printed together if they get the same units in the same way, and the same rules withhold the rest.
+fn grouping_key(hub: &HubRelease) -> (Vec<usize>, Vec<(usize, &str)>, DeliveryMethod) {
+    let held = hub.held.iter().map(|held| (held.unit.position, held.rule.as_str()));
+    (hub.released.iter().map(|unit| unit.position).collect(), held.collect(), hub.carrier)
 }
 
 fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: DeliveryMethod) -> String {
@@ -224,38 +187,34 @@ fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: Deliver
         DeliveryMethod::Nothing => "nothing goes",
     };
     // Show up to three hubs with their domains, and more by country only.
-    let names: Vec<String> = match hubs {
-        [_] | [_, _] | [_, _, _] => {
-            hubs.iter().map(|hub| format!("{} {}", clean(&hub.country), clean(&hub.domain))).collect()
-        }
-        crowd => crowd.iter().map(|hub| clean(&hub.country)).collect(),
+    let names = match hubs.len() {
+        ..=3 => Vec::from_iter(hubs.iter().map(|hub| format!("{} {}", hub.country, hub.domain))).join(", "),
+        _ => Vec::from_iter(hubs.iter().map(|hub| hub.country.as_str())).join(" "),
     };
-    let separator = if hubs.len() > 3 { " " } else { ", " };
     let mut table = Table::new(2);
-    table.row([&format!("{released} of {units}"), how, "to", &names.join(separator)]);
+    table.row([&format!("{released} of {units}"), how, "to", &names]);
     table.render()
 }
 
-fn fates(released: &[&UnitLabel], held: &[(&UnitLabel, &str)]) -> String {
+fn fates(hub: &HubRelease) -> String {
     let mut table = Table::new(4);
-    for ((label, tlp), positions) in alike(released.iter().map(|unit| ((&unit.label, &unit.tlp), unit.position))) {
+    for ((label, tlp), positions) in alike(hub.released.iter().map(|unit| ((&unit.label, &unit.tlp), unit.position))) {
         table.row(["goes", &ranges(&positions), label, &short_tlp(tlp), ""]);
     }
-    for ((label, tlp, rule), positions) in
-        alike(held.iter().map(|(unit, rule)| ((&unit.label, &unit.tlp, *rule), unit.position)))
-    {
+    let held = hub.held.iter().map(|held| ((&held.unit.label, &held.unit.tlp, held.rule.as_str()), held.unit.position));
+    for ((label, tlp, rule), positions) in alike(held) {
         table.row(["held", &ranges(&positions), label, &short_tlp(tlp), rule]);
     }
     table.render()
 }
 
-/// Groups positions by key, in order of first appearance.
-pub fn alike<K: PartialEq>(units: impl Iterator<Item = (K, usize)>) -> Vec<(K, Vec<usize>)> {
-    let mut groups: Vec<(K, Vec<usize>)> = Vec::new();
-    for (key, position) in units {
+/// Groups values by key, in order of first appearance.
+pub fn alike<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut groups: Vec<(K, Vec<V>)> = Vec::new();
+    for (key, value) in pairs {
         match groups.iter_mut().find(|(known, _)| *known == key) {
-            Some((_, positions)) => positions.push(position),
-            None => groups.push((key, vec![position])),
+            Some((_, values)) => values.push(value),
+            None => groups.push((key, vec![value])),
         }
     }
     groups
@@ -271,13 +230,8 @@ fn leaves(object: &PublishedObject) -> String {
     for view in &object.views {
         let direct = if view.direct { " (direct)" } else { "" };
         let recipients = format!("{}{direct}", view.recipients.join(" "));
-        table.row([
-            &leaf(&view.leaf),
-            view.leaf.state.name(),
-            &view.units.to_string(),
-            &bytes(view.bytes),
-            &recipients,
-        ]);
+        let size = bytes(view.bytes);
+        table.row([&leaf(&view.leaf), view.leaf.state.name(), &view.units.to_string(), &size, &recipients]);
     }
     if let Some(release) = &object.release {
         table.row([&leaf(release), release.state.name(), "", "", "decision record"]);
@@ -328,8 +282,7 @@ pub fn on_hold(hold: &HoldResponse) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cresset_hub::publish::response::LeafState;
-    use cresset_hub::publish::response::{HeldUnit, PublishedView, RuleDescription, UnclearUnits};
+    use cresset_hub::publish::response::{HeldUnit, PublishedView, RuleDescription, UnclearUnits, UnitLabel};
 
     fn unit(position: usize, label: &str, tlp: &str) -> UnitLabel {
         UnitLabel { position, label: label.into(), tlp: tlp.into() }

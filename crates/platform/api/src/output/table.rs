@@ -18,9 +18,7 @@ impl Table {
 
     /// A table with a heading in capitals.
     pub fn headed(indent: usize, heading: &[&str]) -> Self {
-        let mut table = Self::new(indent);
-        table.rows.push(heading.iter().map(|cell| cell.to_uppercase()).collect());
-        table
+        Self { indent, rows: vec![heading.iter().map(|cell| cell.to_uppercase()).collect()] }
     }
 
     /// Adds a row. Cells may contain untrusted text, so control characters are escaped.
