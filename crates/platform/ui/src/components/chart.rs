@@ -60,20 +60,10 @@ impl ColumnChart {
     }
 
     /// Adds a series in the next of six colours.
-    pub fn series(self, name: impl Into<String>, values: impl IntoIterator<Item = u64>) -> Self {
+    pub fn series(mut self, name: impl Into<String>, values: impl IntoIterator<Item = u64>) -> Self {
         let class = format!("s{}", self.series.len() % 6 + 1);
-        self.coloured_series(name, class, values)
-    }
-
-    /// Adds a series in the colour of a class of the stylesheet.
-    pub fn coloured_series(
-        mut self,
-        name: impl Into<String>,
-        class: impl Into<String>,
-        values: impl IntoIterator<Item = u64>,
-    ) -> Self {
         let values = values.into_iter().chain(std::iter::repeat(0)).take(self.labels.len()).collect();
-        self.series.push(Series { name: name.into(), class: class.into(), values, suffix: String::new() });
+        self.series.push(Series { name: name.into(), class, values, suffix: String::new() });
         self
     }
 

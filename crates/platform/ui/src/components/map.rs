@@ -58,7 +58,7 @@ impl CountryShade {
 }
 
 /// An SVG map of Europe.
-#[derive(Clone, Debug, Template)]
+#[derive(Clone, Debug, Default, Template)]
 #[template(path = "ui/map.html")]
 pub struct EuropeMap {
     title: String,
@@ -77,7 +77,7 @@ pub struct EuropeMap {
 
 #[derive(Clone, Debug)]
 struct MapMarker {
-    /// A path for an area, a position for a point, a transformation for a badge.
+    /// An SVG attribute value: path data for an area, `x,y` for a point, or `translate(..)` for a badge.
     geometry: String,
     tone: StatusTone,
     title: String,
@@ -96,18 +96,7 @@ struct CountryShape<'a> {
 impl EuropeMap {
     /// An empty map; the title is for screen readers.
     pub fn new(title: impl Into<String>) -> Self {
-        let (areas, points, badges, legend) = Default::default();
-        Self {
-            title: title.into(),
-            focus: (0.0, 0.0),
-            is_zoomed: false,
-            shades: BTreeMap::new(),
-            links: BTreeMap::new(),
-            areas,
-            points,
-            badges,
-            legend,
-        }
+        Self { title: title.into(), ..Self::default() }
     }
 
     /// Colours a country, by its ISO 3166 code, and labels it. The title shows on hover.
@@ -154,21 +143,14 @@ impl EuropeMap {
     pub fn geometry(&mut self, geometry: &Geometry, tone: StatusTone, title: &str) -> bool {
         let outline = geometry.outline();
         if outline.len() > 1 {
-            self.outline(&outline.into_iter().map(<[f64; 2]>::from).collect::<Vec<_>>(), tone, title);
+            let positions = Vec::from_iter(outline.into_iter().map(<[f64; 2]>::from));
+            let projected = positions.iter().map(|[longitude, latitude]| project(*longitude, *latitude));
+            let path: String = projected.map(|(x, y)| format!("{x:.1},{y:.1} ")).collect();
+            // A line that ends where it begins is an area.
+            let end = if positions.first() == positions.last() { "z" } else { "" };
+            self.areas.push(MapMarker { geometry: format!("M{path}{end}"), tone, title: title.to_owned() });
         }
         geometry.centre().is_some_and(|centre| self.point(centre.into(), tone, title))
-    }
-
-    /// Draws a line, or an area if it ends where it begins.
-    pub fn outline(&mut self, positions: &[[f64; 2]], tone: StatusTone, title: impl Into<String>) {
-        let projected = positions.iter().map(|[longitude, latitude]| project(*longitude, *latitude));
-        let path: String = projected.map(|(x, y)| format!("{x:.1},{y:.1} ")).collect();
-        let end = if positions.first() == positions.last() { "z" } else { "" };
-        self.areas.extend((!path.is_empty()).then(|| MapMarker {
-            geometry: format!("M{path}{end}"),
-            tone,
-            title: title.into(),
-        }));
     }
 
     /// Zooms in on the last marked position.

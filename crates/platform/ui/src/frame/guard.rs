@@ -123,17 +123,13 @@ fn admit(viewer: &Viewer, request: &Request) -> Result<(), PageError> {
     Ok(())
 }
 
-/// Remembers the page, so that a link in a notification leads to its alert after signing in.
+/// Redirects to the sign-in page. `next` carries the requested path, so that a link in a notification still reaches its alert.
 fn to_sign_in(request: &Request) -> Response {
     if request.headers().get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream") {
         return StatusCode::FORBIDDEN.into_response();
     }
     let wanted = request.uri().path_and_query().map(|target| target.as_str());
-    match wanted.filter(|target| request.method() == Method::GET && *target != "/") {
-        Some(target) => {
-            Redirect::to(&format!("/signin?next={}", byte_serialize(target.as_bytes()).collect::<String>()))
-        }
-        None => Redirect::to("/signin"),
-    }
-    .into_response()
+    let wanted = wanted.filter(|target| request.method() == Method::GET && *target != "/");
+    let query = wanted.map(|target| format!("?next={}", byte_serialize(target.as_bytes()).collect::<String>()));
+    Redirect::to(&format!("/signin{}", query.unwrap_or_default())).into_response()
 }

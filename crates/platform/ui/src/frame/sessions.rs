@@ -77,7 +77,7 @@ impl SessionSecret {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredConsoleSession {
+struct StoredSession {
     account: String,
     expires: u64,
     /// Defaults to `Link` for sessions stored by earlier releases.
@@ -113,19 +113,18 @@ impl Sessions {
         let stored = self.entries.range(purpose.prefix(), "", ENTRIES_MAX)?;
         let own = |(name, bytes): (String, Vec<u8>)| {
             let entry =
-                serde_json::from_slice::<StoredConsoleSession>(&bytes).ok().filter(|entry| entry.account == account)?;
+                serde_json::from_slice::<StoredSession>(&bytes).ok().filter(|entry| entry.account == account)?;
             Some((entry.expires, format!("{}{name}", purpose.prefix())))
         };
         let mut earlier: Vec<_> = stored.into_iter().filter_map(own).collect();
         earlier.sort_unstable();
         let ended = earlier.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
-        let entry =
-            StoredConsoleSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
+        let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
         self.entries.apply(ended.chain([(name(purpose, &secret), serde_json::to_vec(&entry).ok())]))?;
         Ok(secret)
     }
 
-    /// The enabled account of an unexpired secret, and how it signed in.
+    /// Looks up whose secret this is, and how they signed in. An expired secret, or one of a disabled account, is deleted.
     pub fn account(
         &self,
         purpose: SecretPurpose,
@@ -163,9 +162,8 @@ impl Sessions {
     }
 
     fn valid(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
-        let entry = serde_json::from_slice::<StoredConsoleSession>(stored)
-            .ok()
-            .filter(|entry| self.hub.now().0 < entry.expires)?;
+        let entry =
+            serde_json::from_slice::<StoredSession>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
         let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
         account.is_enabled().then_some((account, entry.method))
     }

@@ -69,11 +69,8 @@ impl Viewer {
 
     /// Fails unless the viewer is an operator. Call this first in every handler that changes something.
     pub fn require_operator(&self) -> Result<(), PageError> {
-        let refusal = || {
-            PageError::forbidden("Your account may read, but not change anything.").hint(
-                "An operator can add an account with that right: `cresset account add --kind person --publishes`.",
-            )
-        };
+        let hint = "An operator can add an account with that right: `cresset account add --kind person --publishes`.";
+        let refusal = || PageError::forbidden("Your account may read, but not change anything.").hint(hint);
         self.may_act().then_some(()).ok_or_else(refusal)
     }
 
@@ -102,9 +99,8 @@ impl Viewer {
 
     pub(super) async fn of(site: Arc<ConsoleSite>, session: SessionSecret) -> Result<Option<Self>, PageError> {
         let look_up = move || {
-            let Some((account, method)) = site.sessions.account(SecretPurpose::Session, &session)? else {
-                return Ok(None);
-            };
+            let found = site.sessions.account(SecretPurpose::Session, &session)?;
+            let Some((account, method)) = found else { return Ok(None) };
             Ok(Role::of(&account).map(|role| Self { account, role, method, site, session }))
         };
         tokio::task::spawn_blocking(look_up).await?
