@@ -112,32 +112,30 @@ impl ControlServices {
         let publisher = || services.publisher.clone();
         let policy = || services.policy.clone();
         let withdrawals = || services.withdrawals.clone();
+        let sync = || services.sync.clone();
+        let benign = || services.publisher.benign.clone();
         let store = || services.store.clone();
-        let uploads = UploadLimiter::default();
-        let orders = OperatorActionLog::new(services);
+        let orders = || OperatorActionLog::new(services);
+        let limiter = UploadLimiter::default();
+        let uploads = || limiter.clone();
         let logs = LogQueryService { store: store(), log: log() };
         let objects = ObjectQueryService { store: store(), log: log(), catalog: catalog(), logs: logs.clone() };
         let policies = PolicyAdminService {
             store: store(),
             log: log(),
             policy: policy(),
-            orders: orders.clone(),
+            orders: orders(),
             history: Arc::default(),
         };
-        let contacts = ContactService { store: store(), log: log(), sync: services.sync.clone() };
+        let contacts = ContactService { store: store(), log: log(), sync: sync() };
         let disk = StoreMaintenance {
             store: store(),
             log: log(),
             attachments: attachments.clone(),
             inspection: Arc::default(),
         };
-        let holds = HeldPublishService { publisher: publisher(), orders: orders.clone() };
-        let recalls = WithdrawalService {
-            log: log(),
-            withdrawals: withdrawals(),
-            sync: services.sync.clone(),
-            orders: orders.clone(),
-        };
+        let holds = HeldPublishService { publisher: publisher(), orders: orders() };
+        let recalls = WithdrawalService { log: log(), withdrawals: withdrawals(), sync: sync(), orders: orders() };
         let reviews = ReviewService {
             store: store(),
             log: log(),
@@ -145,7 +143,7 @@ impl ControlServices {
             review: services.review.clone(),
             publisher: publisher(),
             ingest: services.ingest.clone(),
-            orders: orders.clone(),
+            orders: orders(),
         };
         Self {
             status: StatusService {
@@ -156,7 +154,7 @@ impl ControlServices {
                 review: services.review.clone(),
                 publisher: publisher(),
                 ingest: services.ingest.clone(),
-                sync: services.sync.clone(),
+                sync: sync(),
                 lifecycle: lifecycle(),
                 contributions: contributions.clone(),
                 submissions: queue.clone(),
@@ -175,49 +173,39 @@ impl ControlServices {
             },
             list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
             export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
-            rosters: RosterImportService { log: log(), uploads: uploads.clone(), policies: policies.clone() },
+            rosters: RosterImportService { log: log(), uploads: uploads(), policies: policies.clone() },
             publishing: PublishService {
                 publisher: publisher(),
-                uploads: uploads.clone(),
-                withdrawals: recalls.withdrawals.clone(),
-                orders: orders.clone(),
+                uploads: uploads(),
+                withdrawals: withdrawals(),
+                orders: orders(),
             },
             explainer: Explainer {
                 store: store(),
                 log: log(),
                 policy: policy(),
                 publisher: publisher(),
-                uploads: uploads.clone(),
+                uploads: uploads(),
             },
             submissions: ContributionService {
                 log: log(),
                 publisher: publisher(),
                 contributions: contributions.clone(),
                 submissions: queue.clone(),
-                orders: orders.clone(),
+                orders: orders(),
             },
             leave: DepartureService {
                 store: store(),
                 log: log(),
                 lifecycle: lifecycle(),
-                orders: orders.clone(),
+                orders: orders(),
                 logs: logs.clone(),
             },
             plans: PlanApprovalService::new(services),
-            search: ValueSearchService {
-                catalog: catalog(),
-                logs: logs.clone(),
-                objects: objects.clone(),
-                disk: disk.clone(),
-            },
-            sites: DeclaredSites {
-                log: log(),
-                sites: services.sites.clone(),
-                benign: services.publisher.benign.clone(),
-                orders: orders.clone(),
-            },
-            benign: BenignValues { benign: services.publisher.benign.clone(), uploads, orders: orders.clone() },
-            orders,
+            search: ValueSearchService { catalog: catalog(), objects: objects.clone(), disk: disk.clone() },
+            sites: DeclaredSites { log: log(), sites: services.sites.clone(), benign: benign(), orders: orders() },
+            benign: BenignValues { benign: benign(), uploads: uploads(), orders: orders() },
+            orders: orders(),
             logs,
             objects,
             policies,

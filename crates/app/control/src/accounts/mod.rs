@@ -77,6 +77,5 @@ async fn import(
 }
 
 async fn export(State(admin): AccountAdminState, Params(query): Params<ExportQuery>) -> ApiResult<AccountTable> {
-    let ExportQuery { search } = query;
-    Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(search) })).await?))
+    Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(query.search) })).await?))
 }

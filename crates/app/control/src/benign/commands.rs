@@ -98,8 +98,12 @@ fn import(client: &ControlClient, paths: &[PathBuf], terms: &BenignEntryArgument
     }
     let mut answer = BenignResponse::default();
     let mut code = ExitCode::Ok;
+    let query = QueryStringBuilder::of("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
+    let import_one = |path: &Path| -> Result<BenignResponse, CommandError> {
+        Ok(client.upload("/v1/benign/lists", query.clone(), files::read(path, LIST_BYTES_MAX)?)?)
+    };
     for path in &lists {
-        match import_one(client, path, terms) {
+        match import_one(path) {
             Ok(one) => {
                 answer.entries.extend(one.entries);
                 answer.warnings.extend(one.warnings);
@@ -113,15 +117,6 @@ fn import(client: &ControlClient, paths: &[PathBuf], terms: &BenignEntryArgument
     }
     output.print(&answer, |answer| format!("Imported:\n{}{}", table(&answer.entries), warnings(&answer.warnings)));
     Ok(code)
-}
-
-fn import_one(
-    client: &ControlClient,
-    path: &Path,
-    terms: &BenignEntryArguments,
-) -> Result<BenignResponse, CommandError> {
-    let query = QueryStringBuilder::default().with("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
-    Ok(client.upload("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?)?)
 }
 
 fn is_fault_of_list(error: &CommandError) -> bool {

@@ -12,6 +12,7 @@ use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, UploadLimiter, read, read_json};
 use cresset_api::orders::{OperatorActionLog, reason_of};
+use cresset_api::output::abridged;
 use cresset_hub::benign::{BenignEntry, BenignEntryOptions, BenignValueService};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
@@ -22,15 +23,15 @@ use self::types::{BenignChange, BenignRequest, BenignResponse};
 
 /// Maximum request size; enough for ten thousand values of typical length.
 pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;
-const RECORDED_VALUES_MAX: usize = 20;
+/// Maximum number of values that the record of an operator action names.
+pub(crate) const RECORDED_VALUES_MAX: usize = 20;
 
 /// The query of `POST /v1/benign/lists`, whose body is a MISP warning list.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportQuery {
-    reason: String,
-    #[serde(default)]
-    expires_in_s: Option<u64>,
+    pub reason: String,
+    pub expires_in_s: Option<u64>,
 }
 
 /// Manages the allowlist of benign values.
@@ -61,10 +62,9 @@ async fn import(
     Params(query): Params<ImportQuery>,
     body: Body,
 ) -> ApiResult<BenignResponse> {
-    let ImportQuery { reason, expires_in_s } = query;
     let _permit = control.uploads.permit()?;
     let json = read(body, LIST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.import(caller, json, reason, expires_in_s))?))
+    Ok(Json(block_in_place(|| control.import(caller, json, query))?))
 }
 
 impl BenignValues {
@@ -84,14 +84,8 @@ impl BenignValues {
     }
 
     /// Imports a warning list and records the operator who did so. Blocks the thread.
-    pub fn import(
-        &self,
-        caller: Caller,
-        json: Vec<u8>,
-        reason: String,
-        expires_in_s: Option<u64>,
-    ) -> Result<BenignResponse, ServiceError> {
-        let (uid, terms) = terms(caller, reason, expires_in_s)?;
+    pub fn import(&self, caller: Caller, json: Vec<u8>, query: ImportQuery) -> Result<BenignResponse, ServiceError> {
+        let (uid, terms) = terms(caller, query.reason, query.expires_in_s)?;
         let (entry, list) = self.benign.import(json, &terms)?;
         let mut answer = BenignResponse { entries: vec![entry], ..BenignResponse::default() };
         if list.unusable > 0 {
@@ -105,17 +99,8 @@ impl BenignValues {
     }
 
     fn record(&self, verb: &str, entries: &[BenignEntry], uid: u32, terms: BenignEntryOptions) {
-        let values = recorded_values(entries.iter().map(|entry| entry.value.as_str()));
+        let values = abridged(entries.iter().map(|entry| &entry.value), RECORDED_VALUES_MAX);
         self.orders.note(uid, format!("{verb}: {values}"), terms.reason);
-    }
-}
-
-/// Lists the first values of a request, for the record of the operator action.
-pub(crate) fn recorded_values<'a>(mut values: impl Iterator<Item = &'a str>) -> String {
-    let named = Vec::from_iter(values.by_ref().take(RECORDED_VALUES_MAX)).join(", ");
-    match values.count() {
-        0 => named,
-        more => format!("{named} and {more} more"),
     }
 }
 

@@ -66,8 +66,7 @@ fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
 }
 
 fn copy(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
-    let answer: ContactCopyResponse =
-        client.get_with("/v1/contacts/copy", QueryStringBuilder::default().with("to", Some(to)))?;
+    let answer: ContactCopyResponse = client.get_with("/v1/contacts/copy", QueryStringBuilder::of("to", Some(to)))?;
     files::write_hex(out, &answer.file)?;
     output.finish(&answer, |answer| {
         format!(

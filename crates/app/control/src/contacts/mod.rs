@@ -35,6 +35,8 @@ pub struct ContactService {
     pub(super) sync: Arc<Replicator>,
 }
 
+type RouteState = State<ContactService>;
+
 pub(crate) fn routes(contacts: ContactService) -> Router {
     Router::new()
         .route("/v1/contacts", get(list).post(order))
@@ -42,11 +44,11 @@ pub(crate) fn routes(contacts: ContactService) -> Router {
         .with_state(contacts)
 }
 
-async fn list(State(control): State<ContactService>) -> ApiResult<ContactsResponse> {
+async fn list(State(control): RouteState) -> ApiResult<ContactsResponse> {
     Ok(Json(control.contacts()?))
 }
 
-async fn order(State(control): State<ContactService>, body: Body) -> ApiResult<ContactsResponse> {
+async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // Discard the parser's error, which may quote the personal data in the request.
     let order: ContactsRequest =
@@ -71,10 +73,7 @@ async fn order(State(control): State<ContactService>, body: Body) -> ApiResult<C
 }
 
 /// Encrypts all contacts for an associate member, if its role may read them.
-async fn copy(
-    State(control): State<ContactService>,
-    Params(query): Params<ContactCopyQuery>,
-) -> ApiResult<ContactCopyResponse> {
+async fn copy(State(control): RouteState, Params(query): Params<ContactCopyQuery>) -> ApiResult<ContactCopyResponse> {
     let ContactCopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
     let associate = snapshot.associates.iter().find(|associate| associate.name == to);
@@ -93,11 +92,8 @@ async fn copy(
     let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
     let sealed = sealed.map_err(ServiceError::internal)?;
     let copy = SealedContactDirectory { consortium, from, to, sealed };
-    Ok(Json(ContactCopyResponse {
-        to: copy.to.clone(),
-        hubs: directory.cards.len(),
-        file: HEXLOWER.encode(&copy.to_bytes()),
-    }))
+    let file = HEXLOWER.encode(&copy.to_bytes());
+    Ok(Json(ContactCopyResponse { to: copy.to, hubs: directory.cards.len(), file }))
 }
 
 /// Age at which unconfirmed contacts cause a warning.

@@ -44,7 +44,7 @@ pub struct ContributionService {
     pub(super) orders: OperatorActionLog,
 }
 
-type ContributionRouteState = State<(ContributionService, Arc<Accounts>)>;
+type RouteState = State<(ContributionService, Arc<Accounts>)>;
 
 pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
     Router::new()
@@ -55,30 +55,19 @@ pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) 
         .with_state((submissions, accounts))
 }
 
-async fn list(State((control, accounts)): ContributionRouteState) -> ApiResult<ContributionList> {
+async fn list(State((control, accounts)): RouteState) -> ApiResult<ContributionList> {
     Ok(Json(control.contributions(&accounts)?))
 }
 
-async fn show(
-    State((control, accounts)): ContributionRouteState,
-    Path(id): Path<u64>,
-) -> ApiResult<ContributionResponse> {
+async fn show(State((control, accounts)): RouteState, Path(id): Path<u64>) -> ApiResult<ContributionResponse> {
     Ok(Json(tokio::task::block_in_place(|| control.contribution(&accounts, id))?))
 }
 
-async fn publish(
-    State((control, _)): ContributionRouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<PublishResponse> {
+async fn publish(State((control, _)): RouteState, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
     Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-async fn refuse(
-    State((control, accounts)): ContributionRouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<ContributionSummary> {
+async fn refuse(State((control, accounts)): RouteState, caller: Caller, body: Body) -> ApiResult<ContributionSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
 }

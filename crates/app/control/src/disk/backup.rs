@@ -36,7 +36,7 @@ fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
     }
 }
 
-/// Writes a backup of everything but the fence.
+/// Writes a backup. It omits the fence (the record of the last signed checkpoint), by which a hub detects that it was restored.
 pub fn back_up(
     store: &Store,
     data_dir: &DataDir,

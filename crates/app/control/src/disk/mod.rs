@@ -45,7 +45,8 @@ async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     let mut state = control.inspection.lock();
     if !state.running {
         *state = FsckState { running: true, ..FsckState::default() };
-        let (control, inspection) = (control.clone(), control.inspection.clone());
+        let inspection = control.inspection.clone();
+        let control = control.clone();
         tokio::task::spawn_blocking(move || {
             let directory = control.log.membership.snapshot().directory.clone();
             let scope = StoreCheckScope { directory: &directory, own: control.log.id };
@@ -58,7 +59,7 @@ async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
                 *inspection.lock() =
                     FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
                 let mut answer = answer(&control.store, &report);
-                // A damaged store must still be reported.
+                // If the attachments cannot be checked, still report the damage that was found in the store.
                 match control.attachments.verify() {
                     Ok(damaged) => answer.findings.extend(damaged.into_iter().map(attachment_finding)),
                     Err(error) if answer.findings.is_empty() => return Err(error.to_string()),
@@ -77,10 +78,8 @@ async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     Json(state.clone())
 }
 
-async fn backup(
-    State(StoreMaintenance { store, log, attachments, .. }): State<StoreMaintenance>,
-    body: Body,
-) -> ApiResult<BackupResponse> {
+async fn backup(State(control): State<StoreMaintenance>, body: Body) -> ApiResult<BackupResponse> {
+    let StoreMaintenance { store, log, attachments, .. } = control;
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let made =

@@ -55,11 +55,8 @@ fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<Path
                 files.push(entry.path());
             }
             if files.len() > FILES_MAX {
-                return Err(CommandError::input(
-                    root,
-                    format!("it has more than {FILES_MAX} files"),
-                    "publish it in parts",
-                ));
+                let cause = format!("it has more than {FILES_MAX} files");
+                return Err(CommandError::input(root, cause, "publish it in parts"));
             }
         }
     }

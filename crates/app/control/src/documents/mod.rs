@@ -5,6 +5,7 @@ pub(crate) mod folder;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
 use clap::Args;
 use cresset_api::files::{self, refused};
@@ -32,7 +33,7 @@ pub struct FileOptions {
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
     /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
-    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    #[arg(long, value_name = "NAME", value_parser = validated::<CodePage>)]
     pub(crate) encoding: Option<String>,
     /// With --format file: publish a file that the hub cannot inspect for TLP labels, such as an archive, a scan or an encrypted
     /// document. Check it yourself first.
@@ -41,25 +42,16 @@ pub struct FileOptions {
     /// Set the meaning of a list column, by header or number: indicator, type, comment, label, victim, detection, benign,
     /// reference, category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable.
     /// Never overrides a restriction found in the column.
-    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
+    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = validated::<ColumnChoice>)]
     pub(crate) columns: Vec<String>,
     /// When the values of a list were seen, for those without a date (2026-03-04, 2026-03-04T12:00:00Z) [default: now].
-    #[arg(long, value_name = "DATE", value_parser = seen)]
+    #[arg(long, value_name = "DATE", value_parser = validated::<ListDate>)]
     pub(crate) seen: Option<String>,
 }
 
-/// Validates `--seen`, but keeps the original text for use in suggested commands.
-fn seen(text: &str) -> Result<String, String> {
-    text.parse::<ListDate>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
-}
-
-/// Validates `--column`, but keeps the original text for use in suggested commands.
-fn column(text: &str) -> Result<String, String> {
-    text.parse::<ColumnChoice>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
-}
-
-fn encoding(text: &str) -> Result<String, String> {
-    text.parse::<CodePage>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
+/// Validates an option as a `T`, but keeps the original text for use in suggested commands.
+fn validated<T: FromStr<Err = IntakeError>>(text: &str) -> Result<String, String> {
+    text.parse::<T>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
 /// Validated files, grouped by format.
@@ -175,16 +167,9 @@ impl ValidatedFiles {
         if !self.failed.is_empty() {
             return Err(self.failed.remove(0));
         }
-        match self
-            .files
-            .windows(2)
-            .find_map(|pair| pair.get(1).filter(|next| !pair.first().is_some_and(|it| joins(it, next))))
-        {
-            Some(other) => Err(CommandError::input(
-                &other.path,
-                "it cannot be in one plan with the other files",
-                "plan it by itself",
-            )),
+        let cause = "it cannot be in one plan with the other files";
+        match self.files.iter().zip(self.files.iter().skip(1)).find(|(one, next)| !joins(one, next)) {
+            Some((_, other)) => Err(CommandError::input(&other.path, cause, "plan it by itself")),
             None => Ok(0..self.files.len()),
         }
     }
@@ -194,12 +179,9 @@ impl ValidatedFiles {
         let mut bytes = 0;
         for (at, document) in self.files.iter().enumerate() {
             bytes += document.bytes;
+            let joins_file = |first: usize| self.files.get(first).is_some_and(|first| joins(first, document));
             match batches.last_mut() {
-                Some(batch)
-                    if bytes <= BATCH_BYTES && self.files.get(batch.start).is_some_and(|it| joins(it, document)) =>
-                {
-                    batch.end += 1;
-                }
+                Some(batch) if bytes <= BATCH_BYTES && joins_file(batch.start) => batch.end += 1,
                 _ => {
                     batches.push(at..at + 1);
                     bytes = document.bytes;
@@ -226,11 +208,8 @@ impl ValidatedFiles {
                     let (imported, layout) = imported.map_err(|error| refused(path, &error))?;
                     // The user's decision applies only to the content that was first read.
                     if layout != document.layout {
-                        return Err(CommandError::input(
-                            path,
-                            "it changed while it was being published",
-                            "publish it again",
-                        ));
+                        let cause = "it changed while it was being published";
+                        return Err(CommandError::input(path, cause, "publish it again"));
                     }
                     Cow::Owned(imported.document)
                 }

@@ -10,11 +10,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{ApiError, ApiResult, Params, UploadLimiter, read};
+use cresset_api::http::{ApiResult, Params, UploadLimiter, read};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_provenance::Store;
 
 use self::types::{ExplainQuery, ExplainResponse};
@@ -46,7 +46,7 @@ async fn explain_document(
     body: Body,
 ) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.permit()?;
-    Ok(Json(control.explain(query, Some(document(body).await?)).await?))
+    Ok(Json(control.explain(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }
 
 async fn why_not(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> ApiResult<ExplainResponse> {
@@ -59,9 +59,5 @@ async fn why_not_document(
     body: Body,
 ) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.permit()?;
-    Ok(Json(control.why_not(query, Some(document(body).await?)).await?))
-}
-
-async fn document(body: Body) -> Result<Vec<u8>, ApiError> {
-    read(body, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX)).await
+    Ok(Json(control.why_not(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }

@@ -28,12 +28,8 @@ use crate::objects::label;
 
 impl Explainer {
     /// Explains which units a hub received from an object, or would receive from a document.
-    pub async fn explain(
-        &self,
-        query: ExplainQuery,
-        document: Option<Vec<u8>>,
-    ) -> Result<ExplainResponse, ServiceError> {
-        let subject = self.subject(&query, document)?;
+    pub async fn explain(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
+        let subject = self.subject(&query, file)?;
         let recipient = self.recipient(&query.hub)?;
         blocking(move || {
             let objects = match subject {
@@ -41,7 +37,7 @@ impl Explainer {
                     vec![recipient.explain_published(&PublishedVersion::find(&recipient.control.publisher, &uuid)?)?]
                 }
                 ExplainTarget::Document(file, order) => {
-                    let planned = plan_file(&recipient.control, file, &order)?;
+                    let planned = recipient.control.plan_file(file, &order)?;
                     planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
                 }
             };
@@ -51,12 +47,8 @@ impl Explainer {
     }
 
     /// Finds changes that would let a hub receive the withheld units, under the current roster and policy.
-    pub async fn why_not(
-        &self,
-        query: ExplainQuery,
-        document: Option<Vec<u8>>,
-    ) -> Result<ExplainResponse, ServiceError> {
-        let subject = self.subject(&query, document)?;
+    pub async fn why_not(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
+        let subject = self.subject(&query, file)?;
         let recipient = self.recipient(&query.hub)?;
         blocking(move || {
             let (planned, given) = match subject {
@@ -67,7 +59,7 @@ impl Explainer {
                     let given = decided.iter().flat_map(|(release, at)| release.given(*at));
                     (publish::plan_as_marked(&recipient.control.publisher, parsed, &order)?, Some(given.collect()))
                 }
-                ExplainTarget::Document(file, order) => (plan_file(&recipient.control, file, &order)?, None),
+                ExplainTarget::Document(file, order) => (recipient.control.plan_file(file, &order)?, None),
             };
             let mut tries = SuggestionBudget::default();
             let objects = planned.iter().map(|planned| recipient.ways(planned, given.as_ref(), &mut tries));
@@ -91,10 +83,16 @@ impl Explainer {
         }
     }
 
+    fn plan_file(&self, file: Vec<u8>, order: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
+        let format = self.publisher.format(order.media_type.as_deref());
+        let (native, _) = intake::take_in(&self.publisher, format, file, IntakeOptions::default(), None)?;
+        Ok(publish::plan(&self.publisher, &native, order)?)
+    }
+
     fn recipient(&self, text: &str) -> Result<ExplainedRecipient, ServiceError> {
         let control = self.clone();
         let snapshot = self.log.membership.snapshot();
-        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
+        let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_text)?.clone();
         if hub.id == control.log.me {
             return Err(ServiceError::usage("that is this hub itself: name another hub"));
         }
@@ -107,16 +105,6 @@ enum ExplainTarget {
     Published(ObjectUuid),
     /// A document as it would be published.
     Document(Vec<u8>, PublishParameters),
-}
-
-fn plan_file(
-    control: &Explainer,
-    file: Vec<u8>,
-    order: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, ServiceError> {
-    let format = control.publisher.format(order.media_type.as_deref());
-    let (native, _) = intake::take_in(&control.publisher, format, file, IntakeOptions::default(), None)?;
-    Ok(publish::plan(&control.publisher, &native, order)?)
 }
 
 struct ExplainedRecipient {
@@ -286,8 +274,7 @@ fn answer(explained: DecisionExplanation, labels: &[UnitLabel]) -> ExplainedUnit
     }
 }
 
-fn rule(reason: RuleExplanation) -> ExplainedRule {
-    let RuleExplanation { rule, inputs } = reason;
+fn rule(RuleExplanation { rule, inputs }: RuleExplanation) -> ExplainedRule {
     ExplainedRule {
         id: rule.id.clone(),
         words: rule.words.clone(),

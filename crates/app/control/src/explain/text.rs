@@ -15,9 +15,7 @@ pub fn reasons(answer: &ExplainResponse) -> String {
     let objects = answer.objects.iter().map(|object| {
         let mut text = heading(answer, object);
         for one in &object.answers {
-            text.push_str(if one.released { "\n  goes  " } else { "\n  held  " });
-            text.push_str(&format!("{}\n", units(one)));
-            text.push_str(&why(one));
+            text += &format!("\n  {}  {}\n{}", if one.released { "goes" } else { "held" }, units(one), why(one));
         }
         text
     });

@@ -49,6 +49,7 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
     let directory = &arguments.directory;
     // With `--json` the default is not to wait: a script can check `confirmation` instead.
     let wait_s = arguments.wait.or((!output.json).then_some(WAIT_S)).filter(|seconds| *seconds > 0);
+    let titles = if arguments.red_titles { TitleSelection::WithRed } else { TitleSelection::WithoutRed };
     let request = ExportRequest {
         directory: files::absolute(directory)?.to_string_lossy().into_owned(),
         generation: arguments.generation,
@@ -57,17 +58,10 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
         until: arguments.until.map(|time| time.0),
         hubs: arguments.hub.clone(),
         wait_s,
-        titles: arguments.titles.then_some(if arguments.red_titles {
-            TitleSelection::WithRed
-        } else {
-            TitleSelection::WithoutRed
-        }),
+        titles: arguments.titles.then_some(titles),
     };
-    if let Some(seconds) = wait_s.filter(|_| !output.json) {
-        eprintln!(
-            "If the newest leaves are not confirmed yet, this waits up to {}. `--wait 0` skips the wait.",
-            span(seconds)
-        );
+    if let Some(wait) = wait_s.filter(|_| !output.json).map(span) {
+        eprintln!("If the newest leaves are not confirmed yet, this waits up to {wait}. `--wait 0` skips the wait.");
     }
     output.finish(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::export)
 }

@@ -122,7 +122,8 @@ impl<'l> ConfirmationSnapshot<'l> {
         })
     }
 
-    /// Whether a leaf may be a periodic slot. Without its opening, as in another hub's log, any PRIVATE leaf may be.
+    /// Whether a leaf may be one that the hub logs at fixed intervals, which needs no confirmation. The content of another hub's
+    /// PRIVATE leaves is unknown here, so each of them may be.
     fn may_be_slot(&self, index: u64, leaf: &Leaf) -> Result<bool, StoreError> {
         if leaf.kind != LeafKind::Private {
             return Ok(false);

@@ -48,7 +48,7 @@ impl<'s> HubRecordFilter<'s> {
                 self.releases.extend(is_to_them.then_some(leaf.commitment));
                 is_to_them
             }
-            // Include all views of the release, because a replay counts them.
+            // Also include what the same release sent to other hubs, because the auditor's replay counts its Publish records.
             Some(RecordKind::Publish) => {
                 let is_shown = PublishAudit::decode(&audit).is_ok_and(|view| self.releases.contains(&view.release));
                 self.views.extend(is_shown.then_some(index));
@@ -71,9 +71,7 @@ impl<'s> HubRecordFilter<'s> {
         let mut is_theirs = false;
         for item in items {
             match item {
-                TransferItem::Object(view)
-                    if view.origin.is_some_and(|origin| self.their_logs.contains(&origin.log)) =>
-                {
+                TransferItem::Object(view) if view.origin.is_some_and(|it| self.their_logs.contains(&it.log)) => {
                     self.transferred.insert(view.uuid);
                     is_theirs = true;
                 }

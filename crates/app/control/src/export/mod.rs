@@ -165,19 +165,15 @@ impl AuditExportService {
         }
         if request.archive {
             let file_name = &path.file_name().unwrap_or_default().to_string_lossy();
-            let exporter = log.origin.domain();
-            let created = scope.created;
-            let confirmation = confirmation.as_ref();
-            let titles = request.titles;
             let readme = BundleReadme {
                 file_name,
-                exporter,
-                created,
+                exporter: log.origin.domain(),
+                created: scope.created,
                 period,
                 hubs: &hubs,
                 is_signed: signed,
-                confirmation,
-                titles,
+                confirmation: confirmation.as_ref(),
+                titles: request.titles,
             };
             bundle.add_unlisted(readme::PATH, readme.text().as_bytes())?;
         }
@@ -188,7 +184,7 @@ impl AuditExportService {
         Ok(ExportResponse { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
     }
 
-    /// Uses a separate cache that is dropped after the export, so that no title stays in memory after its object is erased.
+    /// Reads the objects' titles through a temporary cache, so that no title stays in memory after its object is erased.
     fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
         let LifecycleService { log, publisher, .. } = &*self.lifecycle;
         let sources = publisher.detectors.sources.clone();
@@ -197,7 +193,7 @@ impl AuditExportService {
         Ok(TitlesFile::of(&access, objects, wanted)?)
     }
 
-    /// Other hubs' backups of openings cannot be filtered, so only a full bundle includes them.
+    /// Selects what the bundle contains. Backups kept for other hubs cannot be filtered, so only a full bundle has them.
     fn scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
         let LifecycleService { membership, log, .. } = &*self.lifecycle;
         let has_auditor =
@@ -215,26 +211,19 @@ impl AuditExportService {
         })
     }
 
-    /// The named hubs; none if this hub is among them, because every record concerns it.
+    /// Resolves the `--hub` filter. Naming this hub itself gives an empty list (no filter), because every record concerns it.
     fn counterparts(&self, names: &[String]) -> Result<Vec<HubEntry>, ServiceError> {
         let snapshot = self.lifecycle.membership.snapshot();
-        let unknown = |error: &dyn std::error::Error| {
-            ServiceError::usage(error.to_string()).hint("`cresset peers` lists the hubs")
-        };
-        let hubs = names.iter().map(|name| snapshot.roster.find(name).cloned().map_err(|error| unknown(&error)));
-        let mut hubs = hubs.collect::<Result<Vec<_>, _>>()?;
+        let hubs: Result<Vec<_>, _> = names.iter().map(|name| snapshot.roster.find(name).cloned()).collect();
+        let mut hubs = hubs.map_err(|error| ServiceError::usage(error).hint("`cresset peers` lists the hubs"))?;
         hubs.sort_by_key(|hub| hub.id);
         hubs.dedup_by_key(|hub| hub.id);
         Ok(if hubs.iter().any(|hub| hub.id == self.lifecycle.me) { Vec::new() } else { hubs })
     }
 
     fn own_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
-        let manifests = self
-            .store
-            .logs
-            .logs()?
-            .into_iter()
-            .filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
+        let logs = self.store.logs.logs()?.into_iter();
+        let manifests = logs.filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
         let mut own = manifests.filter(|(_, manifest)| manifest.hub == self.lifecycle.me);
         own.find(|(_, manifest)| manifest.origin.generation() == generation).map(|(id, _)| id).ok_or_else(|| {
             ServiceError::usage(format!("this hub holds no generation {generation} of its log"))

@@ -18,7 +18,7 @@ pub fn export(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreE
     Ok(())
 }
 
-/// The bundle paths of a log's tokens up to a size, ascending. Each is stored as the cursor of that name.
+/// Lists the time stamps of a log's first `size` leaves, oldest first. Each name is both the store key and the path in a bundle.
 pub fn paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
     let prefix = format!("{DIRECTORY}/{log}/");
     let paths = store.cursors.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_hub::access::{AccessService, AccountId, CarriedMarkings, OutputTarget, Principal};
+use cresset_api::reading::internal_principal;
+use cresset_hub::access::{AccessService, CarriedMarkings, OutputTarget};
 use cresset_hub::text::mark_exercise;
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
@@ -33,23 +34,14 @@ impl TitlesFile {
         wanted: TitleSelection,
     ) -> Result<Self, StoreError> {
         let client = Client { cleared: wanted == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
-        let principal = Principal {
-            account: AccountId::of_connector("export --titles"),
-            organisation: ObjectUuid([0; 16]),
-            client,
-            assets: None,
-        };
+        let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise);
         let request = Arc::new(());
-        let reader = access.reader(
-            principal,
-            OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise),
-            Arc::downgrade(&request),
-        );
+        let reader = access.reader(internal_principal("export --titles", client), output, Arc::downgrade(&request));
         let mut file = Self::default();
         for object in objects {
             let Some(handle) = reader.current(object)? else { continue };
             let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
-            let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
+            let Some(title) = reader.describe(&handle, &grant)?.title.filter(|it| !it.is_empty()) else {
                 continue;
             };
             let title = mark_exercise(title, grant.shows_exercise());

@@ -27,16 +27,14 @@ pub fn run(client: &ControlClient, arguments: &ImpactArguments, output: Output) 
 
 /// Fetches what was released to a hub since a given time.
 pub fn ask(client: &ControlClient, arguments: &ImpactArguments) -> Result<ImpactResponse, CommandError> {
-    let query = QueryStringBuilder::default()
-        .with("hub", Some(&arguments.hub))
-        .with("since", arguments.since.map(|time| time.0));
+    let query = QueryStringBuilder::of("hub", Some(&arguments.hub)).with("since", arguments.since.map(|time| time.0));
     Ok(client.get_with("/v1/impact", query)?)
 }
 
 fn text(answer: &ImpactResponse) -> String {
     let name = format!("{} {}", answer.country, answer.domain);
     let since = time(answer.since);
-    let mut text = if answer.releases.is_empty() {
+    let text = if answer.releases.is_empty() {
         format!("No release to {name} since {since} is on record here.\n")
     } else {
         let mut classes = Table::headed(0, &["marking", "personal data of", "units", "releases"]);
@@ -56,9 +54,7 @@ fn text(answer: &ImpactResponse) -> String {
             releases.render()
         )
     };
-    text.push_str(&gaps(answer));
-    text.push_str("Ask the other hubs what they released to it.\n");
-    text
+    format!("{text}{}Ask the other hubs what they released to it.\n", gaps(answer))
 }
 
 pub(crate) fn gaps(answer: &ImpactResponse) -> String {

@@ -26,13 +26,10 @@ pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/impact", get(impact)).with_state(logs)
 }
 
-async fn impact(
-    State(LogQueryService { log: local, store }): State<LogQueryService>,
-    Params(query): Params<ImpactQuery>,
-) -> ApiResult<ImpactResponse> {
+async fn impact(State(logs): State<LogQueryService>, Params(query): Params<ImpactQuery>) -> ApiResult<ImpactResponse> {
+    let LogQueryService { log: local, store } = logs;
     let snapshot = local.membership.snapshot();
-    let hub =
-        snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
+    let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_text)?.clone();
     let logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
     let since = UnixSeconds(query.since);
     let id = hub.id;

@@ -89,11 +89,8 @@ fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
     table.row([&answer.audience_keys.to_string(), "keys of other hubs' audiences"]);
     table.row([&answer.encryption_keys.to_string(), "encryption keys of its own, with which others reach it"]);
     let kept: String = holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect();
-    let kept = if kept.is_empty() {
-        "  nothing: use --hold for objects that you are legally required to keep\n".to_owned()
-    } else {
-        kept
-    };
+    let nothing = "  nothing: use --hold for objects that you are legally required to keep\n";
+    let kept = if kept.is_empty() { nothing } else { &kept };
     let waiting = match answer.deliveries {
         0 => String::new(),
         some => {

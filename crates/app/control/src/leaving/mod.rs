@@ -116,18 +116,14 @@ impl DepartureService {
         let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
         let leaving = self.log.leaving.order();
         let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
+        let holds = holds.map(|hold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() });
+        let objects = held.objects.iter().map(|(hub, objects)| HubObjectCount { hub: name(hub), objects: *objects });
         let closed = if leaving.is_some() { closed_at(&self.lifecycle)? } else { None };
         Ok(LeavingResponse {
             domain: self.log.origin.domain().to_owned(),
             ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
-            objects: held
-                .objects
-                .iter()
-                .map(|(hub, objects)| HubObjectCount { hub: name(hub), objects: *objects })
-                .collect(),
-            holds: holds
-                .map(|hold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() })
-                .collect(),
+            objects: objects.collect(),
+            holds: holds.collect(),
             envelopes: held.envelopes,
             backups: held.backups,
             contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,

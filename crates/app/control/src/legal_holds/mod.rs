@@ -31,11 +31,8 @@ async fn order(State(control): State<WithdrawalService>, caller: Caller, body: B
 
 fn in_force(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceError> {
     let holds = control.withdrawals.legal_holds()?.into_iter();
-    let holds = holds.map(|hold| LegalHoldResponse {
-        object: hold.uuid.hyphenated(),
-        ground: hold.ground,
-        since: hold.since.0,
-    });
+    let holds =
+        holds.map(|it| LegalHoldResponse { object: it.uuid.hyphenated(), ground: it.ground, since: it.since.0 });
     Ok(LegalHoldsResponse { holds: holds.collect() })
 }
 

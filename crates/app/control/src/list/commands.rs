@@ -88,7 +88,7 @@ fn fetch(client: &ControlClient, query: QueryStringBuilder) -> Result<ListRespon
 
 impl ListArguments {
     fn query(&self) -> QueryStringBuilder {
-        let query = QueryStringBuilder::default().with("since", self.since).with("limit", Some(self.limit));
+        let query = QueryStringBuilder::of("since", self.since).with("limit", Some(self.limit));
         self.filters().into_iter().fold(query, |query, (name, value)| query.with(name, value))
     }
 

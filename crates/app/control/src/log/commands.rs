@@ -35,8 +35,7 @@ pub enum LogCommand {
 }
 
 pub fn log(client: &ControlClient, arguments: &LogArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::default()
-        .with("origin", arguments.origin.as_ref())
+    let query = QueryStringBuilder::of("origin", arguments.origin.as_ref())
         .with("from", arguments.from)
         .with("limit", arguments.limit);
     output.finish(&client.get_with("/v1/log", query)?, text::log)

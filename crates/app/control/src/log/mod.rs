@@ -117,14 +117,8 @@ impl LogQueryService {
             });
         }
         let note = self.store.logs.head(log)?.map(|head| head.note);
-        Ok(LogEntriesResponse {
-            origin: record.origin,
-            log_id: log.to_string(),
-            size,
-            root: frontier.root().to_string(),
-            note,
-            leaves,
-        })
+        let root = frontier.root().to_string();
+        Ok(LogEntriesResponse { origin: record.origin, log_id: log.to_string(), size, root, note, leaves })
     }
 
     pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
@@ -171,7 +165,7 @@ impl LogQueryService {
         if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
             return Ok(log.id);
         }
-        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
+        let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_text)?;
         hub.current_log().map(|log| log.id).ok_or_else(|| ServiceError::not_found("the hub's log"))
     }
 
@@ -192,7 +186,7 @@ impl LogQueryService {
         Ok(ProofResponse { proof: proof.to_text() })
     }
 
-    /// The opening of an own leaf, and its proof file.
+    /// Returns the record behind a leaf of this hub's log (its opening), and the leaf's inclusion proof.
     pub(super) fn proven(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
         let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
         let opening = self.store.logs.entry(&self.log.id, index)?.opening;

@@ -48,7 +48,7 @@ pub fn prove(client: &ControlClient, arguments: &ProveArguments) -> CommandResul
 }
 
 pub(crate) fn proof(client: &ControlClient, log: Option<&str>, index: u64) -> Result<String, CommandError> {
-    let query = QueryStringBuilder::default().with("index", Some(index)).with("origin", log);
+    let query = QueryStringBuilder::of("index", Some(index)).with("origin", log);
     let answer: ProofResponse = client.get_with("/v1/proof", query)?;
     Ok(answer.proof)
 }

@@ -48,12 +48,8 @@ pub fn evidence(answer: &EvidenceResponse) -> String {
 }
 
 pub(crate) fn tiles(answer: &TilesResponse) -> String {
-    format!(
-        "Wrote {} with {} leaves to {}: {} files are new, {} existed already.\n",
-        clean(&answer.origin),
-        answer.size,
-        clean(&answer.directory),
-        answer.written,
-        answer.kept
-    )
+    let TilesResponse { size, written, kept, .. } = answer;
+    let origin = clean(&answer.origin);
+    let directory = clean(&answer.directory);
+    format!("Wrote {origin} with {size} leaves to {directory}: {written} files are new, {kept} existed already.\n")
 }

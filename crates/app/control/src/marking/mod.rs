@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::{CommandResult, Output, files};
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::labels::read_labels;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
 use self::text::{MarkingResponse, text};
 
@@ -18,7 +18,7 @@ pub struct MarkingArguments {
 }
 
 pub fn run(arguments: &MarkingArguments, output: Output) -> CommandResult {
-    let bytes = files::read(&arguments.file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
+    let bytes = files::read(&arguments.file, DOCUMENT_BYTES_MAX)?;
     let bytes = cresset_api::files::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
     output.finish(&MarkingResponse::new(&documents), text)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_api::Table;
+use cresset_api::output::abridged;
 use cresset_hub::text::{clean, time};
 use cresset_interop::labels::{MarkedDocument, MarkedElement};
 use cresset_protocol::ids::ObjectUuid;
@@ -53,11 +54,8 @@ impl MarkingResponse {
 
 impl DocumentView {
     fn new(document: &MarkedDocument) -> Self {
-        let element = |MarkedElement { name, marking }: &MarkedElement| {
-            let name = name.clone();
-            let marking = MarkingView::new(marking);
-            ElementView { name, marking }
-        };
+        let element =
+            |it: &MarkedElement| ElementView { name: it.name.clone(), marking: MarkingView::new(&it.marking) };
         Self {
             format: document.format,
             name: document.name.clone(),
@@ -88,10 +86,8 @@ pub fn text(answer: &MarkingResponse) -> String {
 }
 
 fn document(document: &DocumentView) -> String {
-    let own = document
-        .marking
-        .as_ref()
-        .map_or("no marking of its own, each member is marked separately", |own| own.words.as_str());
+    let unmarked = "no marking of its own, each member is marked separately";
+    let own = document.marking.as_ref().map_or(unmarked, |own| own.words.as_str());
     let mut out = format!("{} {}: {}\n", document.format, clean(&document.name), clean(own));
     let mut alike: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for element in &document.elements {
@@ -101,7 +97,7 @@ fn document(document: &DocumentView) -> String {
     for (words, names) in &alike {
         let is_own = document.marking.as_ref().is_some_and(|own| own.words == *words);
         let words = if is_own { "the same" } else { *words };
-        table.row([&names.len().to_string(), &format!("{words}: {}", some_of(names))]);
+        table.row([&names.len().to_string(), &format!("{words}: {}", abridged(names, NAMES_MAX))]);
     }
     out.push_str(&table.render());
     let mut warnings = Table::new(2);
@@ -116,14 +112,6 @@ fn document(document: &DocumentView) -> String {
 const LINES_MAX: usize = 20;
 
 const NAMES_MAX: usize = 4;
-
-fn some_of(names: &[&str]) -> String {
-    let shown = names.iter().take(NAMES_MAX).copied().collect::<Vec<_>>().join(", ");
-    match names.len().checked_sub(NAMES_MAX) {
-        None | Some(0) => shown,
-        Some(more) => format!("{shown} and {more} more"),
-    }
-}
 
 /// Describes a marking in one line, omitting default values.
 fn words(marking: &Marking) -> String {

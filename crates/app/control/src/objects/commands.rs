@@ -32,18 +32,14 @@ pub struct ShowArguments {
 
 pub fn show(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
     let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
-    let answer: ObjectResponse =
-        client.get_with(&path, QueryStringBuilder::default().with("wait_s", arguments.wait))?;
+    let answer: ObjectResponse = client.get_with(&path, QueryStringBuilder::of("wait_s", arguments.wait))?;
     if let Some(file) = &arguments.proof {
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
         files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
-    let code = if answer.included || answer.anchoring.level == AnchoringLevel::Pending {
-        ExitCode::Ok
-    } else {
-        ExitCode::Integrity
-    };
+    let is_intact = answer.included || answer.anchoring.level == AnchoringLevel::Pending;
+    let code = if is_intact { ExitCode::Ok } else { ExitCode::Integrity };
     if let Some(format) = &arguments.convert_to {
         let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
         let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
@@ -61,16 +57,13 @@ pub fn show(client: &ControlClient, arguments: &ShowArguments, output: Output) -
         return Ok(code);
     }
     if let Some(path) = &arguments.out {
-        match answer.file() {
-            Some(file) if file.is_empty() => {
-                let hint = "its publisher has not released the content to this hub";
-                return Err(CommandError::input(path, "nothing to write: the content is withheld", hint));
-            }
-            Some(file) => files::write_private(path, &file)?,
-            None => {
-                files::write_private(path, &serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?)?
-            }
+        let content = answer.file().map_or_else(|| serde_json::to_vec_pretty(&answer.native), Ok);
+        let content = content.map_err(CommandError::Json)?;
+        if content.is_empty() {
+            let hint = "its publisher has not released the content to this hub";
+            return Err(CommandError::input(path, "nothing to write: the content is withheld", hint));
         }
+        files::write_private(path, &content)?;
     }
     output.print(&answer, text::object);
     Ok(code)

@@ -19,14 +19,13 @@ use serde_json::{Value, json};
 
 use super::types::Conversion;
 
+type RouteState = State<Arc<Catalog>>;
+
 pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
     Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)
 }
 
-async fn object(
-    State(catalog): State<Arc<Catalog>>,
-    Path((uuid, format)): Path<(String, String)>,
-) -> ApiResult<Conversion> {
+async fn object(State(catalog): RouteState, Path((uuid, format)): Path<(String, String)>) -> ApiResult<Conversion> {
     Ok(Json(tokio::task::block_in_place(|| convert(&catalog, &uuid, &format))?))
 }
 
@@ -54,7 +53,10 @@ pub fn converted(
     Ok(Conversion { native, losses: losses.into_iter().map(|loss| loss.what).collect() })
 }
 
-fn bundle(formats: &Formats, view: &VerifiedView) -> Result<Option<(Value, Vec<Loss>)>, RebuildError> {
+/// The converted document and what it could not express; `None` if there is nothing to convert.
+type ConversionResult = Result<Option<(Value, Vec<Loss>)>, RebuildError>;
+
+fn bundle(formats: &Formats, view: &VerifiedView) -> ConversionResult {
     let StixObjects { objects, losses } = to_stix(formats, view)?;
     let versions: BTreeSet<&str> = objects.iter().map(|object| object.spec_version).collect();
     let mut values = Vec::with_capacity(objects.len());
@@ -69,11 +71,7 @@ fn bundle(formats: &Formats, view: &VerifiedView) -> Result<Option<(Value, Vec<L
     Ok((!objects.is_empty()).then_some((bundle, losses)))
 }
 
-fn event(
-    formats: &Formats,
-    view: VerifiedView,
-    published: UnixSeconds,
-) -> Result<Option<(Value, Vec<Loss>)>, RebuildError> {
+fn event(formats: &Formats, view: VerifiedView, published: UnixSeconds) -> ConversionResult {
     let converted = match view.share().media_type == MISP_MEDIA_TYPE {
         true => Some(MispEvent { losses: formats.get(MISP_MEDIA_TYPE)?.losses(&view), view }),
         false => to_misp(formats, &view)?,

@@ -72,6 +72,7 @@ impl ObjectQueryService {
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
         let inputs = self.catalog.inputs(record.origin, &record.object)?.into_iter();
         let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
+        let snapshot = self.log.membership.snapshot();
         Ok(ObjectResponse {
             summary: self.summary(&record),
             units,
@@ -79,11 +80,7 @@ impl ObjectQueryService {
             anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
             derived_from: inputs.collect(),
-            transferred: self.catalog.transferred(
-                &self.log.membership.snapshot().roster,
-                &record.origin,
-                view.share(),
-            )?,
+            transferred: self.catalog.transferred(&snapshot.roster, &record.origin, view.share())?,
         })
     }
 

@@ -1,12 +1,11 @@
 //! `cresset plan`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Subcommand;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::plans;
-use cresset_api::plans::PlanResponse;
-use cresset_api::{CommandError, CommandResult, Output, files};
+use cresset_api::{CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 use crate::documents::{FileOptions, ValidatedFiles};
@@ -38,31 +37,19 @@ pub enum PlanCommand {
 }
 
 pub fn run(client: &ControlClient, command: &PlanCommand, output: Output) -> CommandResult {
-    let answer: PlanResponse = match command {
-        PlanCommand::Show { plan, file, options } => {
-            let (query, body) = read(plan, file, options)?;
-            client.upload("/v1/plans", query, body)?
-        }
+    let (route, plan, documents, options, reason) = match command {
+        PlanCommand::Show { plan, file, options } => ("/v1/plans", plan, file, options, None),
         PlanCommand::Approve { plan, file, options, reason } => {
-            let (query, body) = read(plan, file, options)?;
-            client.upload("/v1/plans/approve", query.with("reason", reason.as_ref()), body)?
+            ("/v1/plans/approve", plan, file, options, reason.as_ref())
         }
     };
-    output.finish(&answer, plans::plan)
-}
-
-/// Builds a body from the plan followed by the document, and a query that gives the plan's length.
-fn read(
-    plan: &Path,
-    documents: &[PathBuf],
-    options: &FileOptions,
-) -> Result<(QueryStringBuilder, Vec<u8>), CommandError> {
-    let body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
-    if documents.is_empty() {
-        return Ok((QueryStringBuilder::default(), body));
+    // The body is the plan followed by the documents, and `plan_bytes` says where the plan ends.
+    let mut body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
+    let query = QueryStringBuilder::of("plan_bytes", (!documents.is_empty()).then_some(body.len()));
+    if !documents.is_empty() {
+        let mut documents = ValidatedFiles::check(documents, options)?;
+        let all = documents.one_batch()?;
+        body = documents.body(body, all)?;
     }
-    let query = QueryStringBuilder::default().with("plan_bytes", Some(body.len()));
-    let mut documents = ValidatedFiles::check(documents, options)?;
-    let all = documents.one_batch()?;
-    Ok((query, documents.body(body, all)?))
+    output.finish(&client.upload(route, query.with("reason", reason), body)?, plans::plan)
 }

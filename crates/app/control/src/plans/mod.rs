@@ -9,8 +9,8 @@ use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, UploadLimiter, read};
 use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
 pub(crate) fn routes(plans: PlanApprovalService, uploads: UploadLimiter) -> Router {
     Router::new().route("/v1/plans", post(look)).route("/v1/plans/approve", post(approve)).with_state((plans, uploads))
@@ -38,6 +38,6 @@ async fn approve(
 }
 
 fn bytes_max(query: &PlanQuery) -> usize {
-    let document = if query.plan_bytes.is_some() { usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX) } else { 0 };
+    let document = if query.plan_bytes.is_some() { DOCUMENT_BYTES_MAX } else { 0 };
     document.saturating_add(PLAN_FILE_BYTES_MAX)
 }

@@ -31,7 +31,7 @@ use self::types::{
     PolicyResponse, RollbackRequest,
 };
 
-/// The policy changes up to the given engine. Cached, because reading them scans the log.
+/// The history of policy changes, and the engine that was active when it was read. Cached, because reading it scans the log.
 type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
 
 /// Reads and changes the active policy.
@@ -122,8 +122,7 @@ impl PolicyAdminService {
             PolicyChangeOutcome::Done(adopted) => adopted,
             PolicyChangeOutcome::SecondWord(until) => return self.first_word("adopt another policy", by, until),
         };
-        let order = format!("{ORDER}adopt {} version {} ({})", adopted.name, adopted.version, adopted.digest());
-        self.orders.record(OperatorActionRecord { order, by });
+        self.orders.record(OperatorActionRecord { order: format!("{ORDER}adopt {}", full_name(&adopted)), by });
         self.policy()
     }
 
@@ -142,10 +141,7 @@ impl PolicyAdminService {
                 return self.first_word("go back to the policy before", by, until);
             }
         };
-        let before = before.map_or_else(
-            || "none".to_owned(),
-            |before| format!("{} version {} ({})", before.name, before.version, before.digest()),
-        );
+        let before = before.map_or_else(|| "none".to_owned(), |before| full_name(&before));
         self.orders.record(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
         self.policy()
     }
@@ -178,6 +174,10 @@ impl PolicyAdminService {
     }
 }
 
+fn full_name(bundle: &PolicyBundle) -> String {
+    format!("{} version {} ({})", bundle.name, bundle.version, bundle.digest())
+}
+
 fn said(by: &OperatorAttribution) -> OperatorApproval {
     OperatorApproval { uid: by.uid, about: String::new(), reason: by.reason.clone(), at: UnixSeconds(by.at) }
 }
@@ -185,11 +185,7 @@ fn said(by: &OperatorAttribution) -> OperatorApproval {
 /// The name and text of a bundle, or only its digest if it is no longer stored.
 fn describe(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
     let bundle = policy::stored(&control.store, digest)?;
-    let title = bundle.as_ref().map(|bundle| BundleTitle {
-        layer: bundle.layer,
-        name: bundle.name.clone(),
-        version: bundle.version,
-    });
+    let title = bundle.as_ref().map(|it| BundleTitle { layer: it.layer, name: it.name.clone(), version: it.version });
     let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
     Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })
 }

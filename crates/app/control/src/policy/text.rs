@@ -40,21 +40,14 @@ pub(crate) fn history(answer: &PolicyHistoryResponse) -> String {
         let above: Vec<String> = change.bundles.iter().skip(1).map(name).collect();
         let above = if above.is_empty() { "nothing".to_owned() } else { above.join(", ") };
         let by = change.by.as_ref().map(|by| format!("user {}: {}", by.uid, by.reason));
-        table.row([
-            &from,
-            &time(change.at),
-            &above,
-            &by.unwrap_or_else(|| "the roster, or another program".to_owned()),
-        ]);
+        table.row([&from, &time(change.at), &above, by.as_deref().unwrap_or("the roster, or another program")]);
     }
     table.render()
 }
 
 fn name(bundle: &BundleName) -> String {
     match &bundle.title {
-        Some(title) if title.layer == Layer::Consortium => {
-            format!("{} {} (consortium)", title.name, title.version)
-        }
+        Some(title) if title.layer == Layer::Consortium => format!("{} {} (consortium)", title.name, title.version),
         Some(title) => format!("{} {}", title.name, title.version),
         None => bundle.digest.clone(),
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use cresset_api::arguments::LaneArgument;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
@@ -222,7 +222,7 @@ impl PublishCommandReport {
                 uuids.push(object.uuid.clone());
             }
             let layout = document.layout.clone().filter(|_| sender.arguments.dry_run);
-            self.files.push(FileOutcome::read(&document.path, document.format, uuids).with_layout(layout));
+            self.files.push(FileOutcome::read(&document.path, document.format, uuids, layout));
         }
         self.answer.objects.extend(answer.objects);
         self.answer.plan = answer.plan;
@@ -257,10 +257,8 @@ impl BatchSender<'_> {
             .with("plan_bytes", self.plan.as_ref().map(Vec::len));
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
         let body = self.documents.body(front, batch)?;
-        self.client
-            .upload("/v1/publish", query, body)
-            .map_err(CommandError::from)
-            .inspect_err(|_| self.policies.iter().for_each(|source| check::point_out(self.client, source)))
+        let sent = self.client.upload("/v1/publish", query, body).map_err(CommandError::from);
+        sent.inspect_err(|_| self.policies.iter().for_each(|source| check::point_out(self.client, source)))
     }
 
     /// The inputs of the batch that starts with `file`. A plan file already contains its inputs.
@@ -303,12 +301,7 @@ impl BatchSender<'_> {
 
     fn query(&self, dry_run: bool) -> QueryStringBuilder {
         let arguments = self.arguments;
-        let lane = match arguments.lane {
-            LaneArgument::Urgent => "urgent",
-            LaneArgument::Normal => "normal",
-        };
-        QueryStringBuilder::default()
-            .with("group", arguments.group.as_ref())
+        QueryStringBuilder::of("group", arguments.group.as_ref())
             .with("to", arguments.to.as_ref())
             .with("only", Some(arguments.only))
             .with("label", arguments.label.as_ref())
@@ -316,7 +309,7 @@ impl BatchSender<'_> {
             .with("destroy_by", arguments.destroy_by.as_ref())
             .with("retention", arguments.retention.as_ref())
             .with("matchable", arguments.matchable.then_some(true))
-            .with("lane", Some(lane))
+            .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()))
             .with("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
             .with("dry_run", Some(dry_run))
     }
@@ -325,11 +318,8 @@ impl BatchSender<'_> {
 /// Adds the file name and the user's options to a command that the hub suggests.
 fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
     let mut words = Vec::new();
-    let given = [
-        ("--format", &arguments.options.format),
-        ("--title", &arguments.options.title),
-        ("--encoding", &arguments.options.encoding),
-    ];
+    let FileOptions { format, title, encoding, .. } = &arguments.options;
+    let given = [("--format", format), ("--title", title), ("--encoding", encoding)];
     words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
     words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
     words.extend(arguments.options.seen.iter().map(|seen| format!("--seen {}", quoted(seen))));
@@ -348,9 +338,8 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
         words.extend(arguments.derived_from.iter().map(|input| format!("--derived-from {}", quoted(input))));
         words.extend(arguments.only.then(|| "--only".to_owned()));
         words.extend(arguments.matchable.then(|| "--matchable".to_owned()));
+        words.extend(arguments.options.not_inspected.then(|| "--not-inspected".to_owned()));
     }
-    let is_repeated = suggested.starts_with("cresset publish ") && arguments.options.not_inspected;
-    words.extend(is_repeated.then(|| "--not-inspected".to_owned()));
     words.push(quoted(&path.to_string_lossy()));
     suggested.replacen("FILE", &words.join(" "), 1)
 }

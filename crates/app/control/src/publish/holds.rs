@@ -43,9 +43,8 @@ impl HeldPublishService {
     /// Publishes in their hold window.
     pub fn holds(&self) -> Result<HeldPublishList, ServiceError> {
         let holds = hold::list(&self.publisher)?;
-        Ok(HeldPublishList {
-            holds: holds.iter().map(|(number, held)| hold_answer(&self.publisher, *number, held)).collect(),
-        })
+        let holds = holds.iter().map(|(number, held)| hold_answer(&self.publisher, *number, held)).collect();
+        Ok(HeldPublishList { holds })
     }
 
     /// Cancels a held publish.

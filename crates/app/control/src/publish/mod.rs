@@ -18,13 +18,13 @@ use cresset_api::orders::OperatorActionLog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishResponse, Reassessment};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use tokio::task::block_in_place;
 
 use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
@@ -39,6 +39,8 @@ pub struct PublishService {
     pub(super) orders: OperatorActionLog,
 }
 
+type RouteState = State<PublishService>;
+
 pub(crate) fn routes(publishing: PublishService) -> Router {
     Router::new()
         .route("/v1/publish", post(publish))
@@ -48,27 +50,21 @@ pub(crate) fn routes(publishing: PublishService) -> Router {
 }
 
 async fn publish(
-    State(control): State<PublishService>,
+    State(control): RouteState,
     caller: Caller,
     Params(query): Params<PublishQuery>,
     body: Body,
 ) -> ApiResult<PublishResponse> {
     let _permit = control.uploads.permit()?;
-    let document_bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
     let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
-    let body =
-        read(body, document_bytes_max.saturating_add(plan_bytes_max + policy_bytes_max + list_bytes_max)).await?;
+    let body = read(body, DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
     Ok(Json(control.publish(caller, body, query).await?))
 }
 
 /// Confirms the withdrawals that are pending because a single publish caused many of them.
-async fn confirm(
-    State(control): State<PublishService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<ConfirmWithdrawalsResponse> {
+async fn confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<ConfirmWithdrawalsResponse> {
     let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let withdrawals = &control.withdrawals;
@@ -80,8 +76,8 @@ async fn confirm(
     Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
 }
 
-/// Lifts restrictions on stored STIX documents that no stored object imposes any more.
-async fn reassess(State(control): State<PublishService>, caller: Caller, body: Body) -> ApiResult<Reassessment> {
+/// Republishes STIX documents that were restricted because of another stored object, if that restriction no longer applies.
+async fn reassess(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<Reassessment> {
     let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     if all != objects.is_empty() {

@@ -2,7 +2,7 @@
 
 use cresset_api::Table;
 use cresset_api::output::affected::list;
-use cresset_api::output::counted;
+use cresset_api::output::{abridged, counted};
 use cresset_hub::publish::response::{HeldObject, HoldResponse, Reassessment};
 use cresset_hub::text::{clean, time};
 
@@ -17,9 +17,7 @@ pub(crate) fn holds(answer: &HeldPublishList) -> String {
         let due = if hold.refused.is_some() { "NOT SENT".to_owned() } else { time(hold.due) };
         let id = hold.id.to_string();
         let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
-        let more = if hold.objects.len() > 1 { format!(" and {} more", hold.objects.len() - 1) } else { String::new() };
-        let first = hold.objects.first().map(name).unwrap_or_default();
-        table.row([&id, &due, &by, &format!("{first}{more}"), &hold.recipients.join(" ")]);
+        table.row([&id, &due, &by, &abridged(hold.objects.iter().map(name), 1), &hold.recipients.join(" ")]);
     }
     let refused = answer.holds.iter().filter_map(|hold| Some((hold.id, hold.refused.as_ref()?)));
     let refused = refused.map(|(id, reason)| {
@@ -34,16 +32,8 @@ pub(crate) fn undone(answer: &HoldResponse) -> String {
         let objects = answer.objects.iter().filter(|object| object.out == out);
         objects.map(name).collect::<Vec<_>>().join(", ")
     };
-    let kept = names(false);
-    let out = names(true);
-    let mut text = String::new();
-    if !kept.is_empty() {
-        text.push_str(&format!("Cancelled before it was sent: {kept}.\n"));
-    }
-    if !out.is_empty() {
-        text.push_str(&format!("Already sent, so not cancelled: {out}.\n"));
-    }
-    text
+    let lines = [("Cancelled before it was sent", names(false)), ("Already sent, so not cancelled", names(true))];
+    lines.iter().filter(|(_, names)| !names.is_empty()).map(|(what, names)| format!("{what}: {names}.\n")).collect()
 }
 
 fn name(object: &HeldObject) -> String {

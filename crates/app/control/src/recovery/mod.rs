@@ -31,11 +31,8 @@ pub(crate) fn routes(logs: LogQueryService, lifecycle: Arc<LifecycleService>) ->
 }
 
 /// Records one operator's approval to override the start-up check. Signing starts after two approvals.
-async fn gate(
-    State(LogQueryService { log, store }): State<LogQueryService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<GateResponse> {
+async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -> ApiResult<GateResponse> {
+    let LogQueryService { log, store } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });

@@ -58,10 +58,8 @@ impl ReviewService {
         let changes: Vec<String> =
             Some(at_the_source).filter(|change| !change.is_empty()).into_iter().chain(widen).collect();
         let at_the_source = changes.join(" and ");
-        let (native, order) = self
-            .publisher
-            .take_in(native, IntakeOptions { label: None, ..options }, caller.uid, own.order.clone())
-            .await?;
+        let without_label = IntakeOptions { label: None, ..options };
+        let (native, order) = self.publisher.take_in(native, without_label, caller.uid, own.order.clone()).await?;
         let (before, after) = remembered.unzip();
         after.iter().try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
         if request.document {
@@ -111,7 +109,7 @@ fn with_overrides(
     Ok(order)
 }
 
-/// Returns `None` if only the distribution changes.
+/// Validates the reviewer's answer: a label, a role or a false alarm. Returns `None` if only the distribution changes.
 fn answer_of(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result<Option<ReviewerAnswer>, ServiceError> {
     match (options.label, &request.role) {
         (None, None) if request.false_alarm => Ok(Some(ReviewerAnswer::FalseAlarm)),

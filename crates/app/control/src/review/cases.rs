@@ -91,24 +91,17 @@ impl ReviewService {
     /// Summarises, by source, the content that is held for a missing or unclear label.
     pub fn held(&self) -> Result<HeldContentResponse, ServiceError> {
         let cases = review::cases(&self.review)?.into_iter();
-        let own: Vec<LocalReviewCase> = cases
-            .filter_map(|(_, case)| match case {
-                ReviewQueueCase::Own(own) => Some(own),
-                ReviewQueueCase::Received(_) => None,
-            })
-            .collect();
-        Ok(HeldContentResponse { sources: by_source(&own) })
+        let own = cases.filter_map(|(_, case)| if let ReviewQueueCase::Own(own) = case { Some(own) } else { None });
+        Ok(HeldContentResponse { sources: by_source(&Vec::from_iter(own)) })
     }
 
     pub(crate) fn review_warning(&self) -> Option<String> {
         match review::waiting(&self.review) {
-            Ok(waiting) => (waiting.overdue > 0).then(|| {
-                format!(
-                    "{} of {} review items are overdue; `cresset review list` shows them",
-                    waiting.overdue,
-                    waiting.received + waiting.own
-                )
-            }),
+            Ok(review::ReviewBacklog { overdue: 0, .. }) => None,
+            Ok(review::ReviewBacklog { overdue, received, own, .. }) => Some(format!(
+                "{overdue} of {} review items are overdue; `cresset review list` shows them",
+                received + own
+            )),
             Err(error) => Some(error.to_string()),
         }
     }
@@ -128,7 +121,7 @@ impl ReviewService {
         Ok((number, ReviewQueueCase::from_bytes(&entry).map_err(ServiceError::integrity)?))
     }
 
-    /// The held object of a case, for a `Reader` to decide on.
+    /// Looks up the object that is held for review, so that the caller can open it through a `Reader`, which applies policy.
     pub fn handle(&self, case: &ReceivedCase) -> Result<Option<ObjectHandle>, ServiceError> {
         Ok(self.store.objects.object(&case.object)?.map(ObjectHandle::from))
     }
@@ -325,7 +318,7 @@ pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
 }
 
-/// Removes an attachment's key first, because [`value`] would show it as a field without a role.
+/// Lists the units of another hub's object. An attachment's decryption key is removed first, because [`value`] would print it.
 fn received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
     let view = without_key(view);
     let units = view.units().iter().enumerate();

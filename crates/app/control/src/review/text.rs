@@ -73,11 +73,8 @@ pub fn held(answer: &HeldContentResponse) -> String {
     let now = jiff::Timestamp::now().as_second().unsigned_abs();
     let mut table = Table::headed(0, &["source", "objects", "units", "oldest", "rule", "why"]);
     for source in &answer.sources {
-        let mut name = source.source.clone();
+        let mut name = if source.source.is_empty() { "(unknown)".to_owned() } else { source.source.clone() };
         let mut age = span(now.saturating_sub(source.oldest));
-        if name.is_empty() {
-            name.push_str("(unknown)");
-        }
         for rule in &source.rules {
             table.row([&name, &rule.objects.to_string(), &rule.units.to_string(), &age, &rule.rule, &rule.words]);
             (name, age) = (String::new(), String::new());
@@ -85,11 +82,8 @@ pub fn held(answer: &HeldContentResponse) -> String {
     }
     let requests = answer.sources.iter().map(|source| {
         let lines: Vec<String> = source.request.lines().map(clean).collect();
-        format!(
-            "\n---- to send to {} ----\n{}\n",
-            if source.source.is_empty() { "its source" } else { source.source.as_str() },
-            lines.join("\n")
-        )
+        let name = if source.source.is_empty() { "its source" } else { &source.source };
+        format!("\n---- to send to {name} ----\n{}\n", lines.join("\n"))
     });
     format!("{}{}", table.render(), requests.collect::<String>())
 }

@@ -41,7 +41,7 @@ pub struct RosterConsentArguments {
 
 pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
     let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
-    let query = QueryStringBuilder::default().with("digest", Some(&arguments.digest));
+    let query = QueryStringBuilder::of("digest", Some(&arguments.digest));
     let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
     let Some(logged) = &answer.logged else {
         output.print(&answer, |answer| {

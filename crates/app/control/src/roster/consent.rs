@@ -68,10 +68,8 @@ async fn consent(
 fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
     let before = log.membership.snapshot().roster.clone();
     if !before.is_active(&log.me) {
-        return Err(ServiceError::usage(format!(
-            "this hub is not active in roster version {}, so it cannot consent",
-            before.version()
-        )));
+        let message = format!("this hub is not active in roster version {}, so it cannot consent", before.version());
+        return Err(ServiceError::usage(message));
     }
     let body_of = log.membership.check_unsigned(body, log.now());
     let version = body_of.map_err(ServiceError::integrity)?.version;

@@ -67,11 +67,7 @@ impl RosterImportService {
             }),
             _ => None,
         });
-        Ok(RosterImportResponse {
-            version: snapshot.roster.version().0,
-            hubs: snapshot.active().len(),
-            suspended: suspended.collect(),
-            policy,
-        })
+        let version = snapshot.roster.version().0;
+        Ok(RosterImportResponse { version, hubs: snapshot.active().len(), suspended: suspended.collect(), policy })
     }
 }

@@ -8,10 +8,10 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, read_json};
-use cresset_api::reading::account_named;
+use cresset_api::reading::{account_named, internal_principal};
 use cresset_feeds::{BlockLists, ListingStatus};
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, CarriedMarkings, ObjectHandle, OutputTarget, Principal, Reader};
+use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{IndicatorAssessor, SCORE_MAX};
 use cresset_hub::error::ServiceError;
@@ -21,7 +21,6 @@ use cresset_interop::observable::{Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Pap;
-use cresset_protocol::object::schema::Schema;
 
 use super::types::{
     BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, ReportVerdict, ValueSearchRequest,
@@ -61,20 +60,17 @@ impl BlockListExplainer {
         if order.min_score > SCORE_MAX {
             return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
-        let principal = self.principal(order.account.as_deref())?;
+        let system = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
+        let principal = match &order.account {
+            Some(name) => account_named(&self.context, name)?,
+            None => internal_principal("search --explain", system),
+        };
         let found = self.search.search(ValueSearchRequest { values: order.values, limit: order.limit })?.values;
         let guard = self.context.publisher.benign.guard();
         let request = Arc::new(());
+        let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
         // Reading TLP:RED would be logged as if the account had done it.
-        let reader = self
-            .context
-            .access
-            .reader(
-                principal,
-                OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
-                Arc::downgrade(&request),
-            )
-            .without_red();
+        let reader = self.context.access.reader(principal, output, Arc::downgrade(&request)).without_red();
         let detector =
             IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
 
@@ -83,12 +79,8 @@ impl BlockListExplainer {
         for (number, sought) in found.iter().enumerate() {
             let reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
             let guard = reason.map(|reason| reason.to_string());
-            explanations.push(BlockListExplanation {
-                value: sought.value.clone(),
-                listed: false,
-                guard,
-                reports: Vec::new(),
-            });
+            let value = sought.value.clone();
+            explanations.push(BlockListExplanation { value, listed: false, guard, reports: Vec::new() });
             for summary in sought.objects.iter().map(|object| &object.summary) {
                 by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(number);
             }
@@ -113,24 +105,19 @@ impl BlockListExplainer {
         Ok(BlockListExplainResponse { explanations })
     }
 
-    fn principal(&self, account: Option<&str>) -> Result<Principal, ServiceError> {
-        let Some(name) = account else {
-            let client = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
-            let account = AccountId::of_connector("search --explain");
-            return Ok(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None });
-        };
-        account_named(&self.context, name)
-    }
-
     fn examine(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
         let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
         let Some(whole) = self.search.catalog.open_if_readable(&handle.object)? else { return Ok(None) };
         let schema = self.search.catalog.formats.schema(&whole.share().media_type);
+        let served = |reader: &Reader<'_>| -> Result<HashSet<ObjectUuid>, ServiceError> {
+            let Some(authorised) = reader.open(&handle)? else { return Ok(HashSet::new()) };
+            Ok(indicators(schema, authorised.view()).map(|indicator| indicator.uuid).collect())
+        };
         Ok(Some(ExaminedObject {
             indicators: indicators(schema, &whole).collect(),
-            served: served(reader, &handle, schema)?,
-            served_without_pap: served(&reader.without_pap(), &handle, schema)?,
+            served: served(reader)?,
+            served_without_pap: served(&reader.without_pap())?,
             handle,
         }))
     }
@@ -172,18 +159,7 @@ impl BlockListExplainer {
     }
 }
 
-/// The UUIDs of the indicators that a reader gets of an object.
-fn served(
-    reader: &Reader<'_>,
-    handle: &ObjectHandle,
-    schema: &dyn Schema,
-) -> Result<HashSet<ObjectUuid>, ServiceError> {
-    let Some(authorised) = reader.open(handle)? else { return Ok(HashSet::new()) };
-    let uuids = indicators(schema, authorised.view()).map(|indicator| indicator.uuid).collect();
-    Ok(uuids)
-}
-
-/// Whether listing a value blocks another one.
+/// Whether a block list entry for `listed` also blocks `value`, as 192.0.2.0/24 blocks 192.0.2.7.
 fn covers(listed: &Observable, value: &Observable) -> bool {
     match (listed, value) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),
@@ -201,8 +177,6 @@ fn narrowed(indicator: &Indicator, sought: &SearchValue) -> Vec<(Observable, Ind
         values.push(if let Observable::Service(host, _) = value { host.clone().into() } else { value.clone() });
     }
     values.dedup();
-    values
-        .into_iter()
-        .map(|value| (value.clone(), Indicator { observables: vec![value], ..indicator.clone() }))
-        .collect()
+    let single = |value: Observable| (value.clone(), Indicator { observables: vec![value], ..indicator.clone() });
+    values.into_iter().map(single).collect()
 }

@@ -24,7 +24,6 @@ use self::types::{
     ValueSearchResults,
 };
 use crate::disk::StoreMaintenance;
-use crate::log::LogQueryService;
 use crate::objects::{ObjectQueryService, label};
 
 /// Maximum request size; enough for a thousand long URLs.
@@ -34,24 +33,21 @@ pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
 #[derive(Clone)]
 pub struct ValueSearchService {
     pub(super) catalog: Arc<Catalog>,
-    pub(super) logs: LogQueryService,
     pub(super) objects: ObjectQueryService,
     pub(super) disk: StoreMaintenance,
 }
+
+type RouteState = State<ValueSearchService>;
 
 pub(crate) fn routes(service: ValueSearchService) -> Router {
     Router::new().route("/v1/search", get(one).post(many)).with_state(service)
 }
 
-async fn one(
-    State(control): State<ValueSearchService>,
-    Params(query): Params<SearchQuery>,
-) -> ApiResult<SearchResponse> {
-    let SearchQuery { q, limit } = query;
-    search(&control, ValueSearchRequest { values: vec![q], limit })
+async fn one(State(control): RouteState, Params(query): Params<SearchQuery>) -> ApiResult<SearchResponse> {
+    search(&control, ValueSearchRequest { values: vec![query.q], limit: query.limit })
 }
 
-async fn many(State(control): State<ValueSearchService>, body: Body) -> ApiResult<SearchResponse> {
+async fn many(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
     let order = read_json(body, ORDER_BYTES_MAX).await?;
     search(&control, order)
 }
@@ -102,7 +98,7 @@ impl ValueSearchService {
         for ((value, sought), ValueMatches { results, more }) in order.values.into_iter().zip(sought).zip(found) {
             let mut objects = Vec::with_capacity(results.len());
             for (record, title, exercise, units) in results {
-                let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
+                let anchoring = self.objects.logs.anchoring(&record.object.log, record.object.index)?;
                 let summary = self.objects.summary(&record);
                 let hub = Some(record.origin);
                 let imported_from = self.catalog.imported_from(&snapshot, &record)?;
@@ -118,9 +114,8 @@ impl ValueSearchService {
 
 /// The country of each reporting hub, sorted. Exercise data is ignored.
 fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
-    let hubs = BTreeSet::from_iter(
-        objects.iter().filter(|found| !found.exercise).map(|found| (&found.summary.country, found.hub)),
-    );
+    let real = objects.iter().filter(|found| !found.exercise);
+    let hubs = BTreeSet::from_iter(real.map(|found| (&found.summary.country, found.hub)));
     hubs.into_iter().map(|(country, _)| country.clone()).collect()
 }
 

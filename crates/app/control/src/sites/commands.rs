@@ -56,8 +56,7 @@ pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> Co
         SitesCommand::Refuse(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::Accept(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::List { hub } => {
-            return output
-                .finish(&client.get_with(ROUTE, QueryStringBuilder::default().with("hub", hub.as_ref()))?, render);
+            return output.finish(&client.get_with(ROUTE, QueryStringBuilder::of("hub", hub.as_ref()))?, render);
         }
     };
     let request = SitesRequest { order, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
@@ -91,12 +90,7 @@ fn render_hub(hub: &HubSites) -> String {
     }
     for refusal in &hub.refusals {
         let site = refusal.site.as_deref().unwrap_or("all sites");
-        text.push_str(&format!(
-            "  Refused {site} ({}, {}): {}\n",
-            refusal.by,
-            time(refusal.at),
-            clean(&refusal.reason)
-        ));
+        text += &format!("  Refused {site} ({}, {}): {}\n", refusal.by, time(refusal.at), clean(&refusal.reason));
     }
     text
 }

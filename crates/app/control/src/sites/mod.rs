@@ -12,6 +12,7 @@ use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_api::orders::OperatorActionLog;
+use cresset_api::output::abridged;
 use cresset_hub::benign::{BenignValueService, HubSites};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -20,7 +21,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use tokio::task::block_in_place;
 
 use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
-use crate::benign::{ORDER_BYTES_MAX, recorded_values, terms};
+use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, terms};
 
 /// Manages the sites that hubs declare as benign.
 #[derive(Clone)]
@@ -75,7 +76,7 @@ impl DeclaredSites {
             }
             (_, false) => return Err(ServiceError::usage("a hub declares and retracts only its own sites")),
         };
-        let named = if sites.is_empty() { "all".to_owned() } else { recorded_values(sites.iter().map(String::as_str)) };
+        let named = if sites.is_empty() { "all".to_owned() } else { abridged(&sites, RECORDED_VALUES_MAX) };
         self.orders.note(uid, format!("{verb} sites of {}: {named}", hub.domain), terms.reason);
         Ok(SitesResponse { hubs: self.list(Some(&hub)), recipients })
     }

@@ -57,10 +57,8 @@ impl HubConditions {
         let now = self.status.log.now();
         let roster = status.log.membership.snapshot().roster.body().expires;
         let own = certificate::expires(&status.lifecycle);
-        let https = self
-            .https_certificate
-            .as_deref()
-            .and_then(|path| CertificateValidity::read(certificates(path).ok()?.first()?));
+        let path = self.https_certificate.as_deref();
+        let https = path.and_then(|path| CertificateValidity::read(certificates(path).ok()?.first()?));
         let mut all = vec![
             expiry("The hub's certificate", own, now, "Run: cresset renew --certificate-only"),
             expiry("The roster", roster, now, "Ask the officers for the next version."),

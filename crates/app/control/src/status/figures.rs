@@ -99,7 +99,7 @@ impl StatusService {
         let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
         let snapshot = self.log.membership.snapshot();
         let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me);
-        let standings = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me).filter_map(|hub| {
+        let standings = others.clone().filter_map(|hub| {
             let log = hub.current_log()?.id;
             let time = self.store.logs.head(&log).ok().flatten().map(|head| head.timestamp);
             Some((hub.domain.clone(), evidence::standing(&self.log, &log, time)))
@@ -150,11 +150,9 @@ impl StatusService {
     /// Why the hub cannot publish; empty if it can. The texts are fixed, because the endpoint is unauthenticated.
     pub fn not_ready(&self) -> Vec<&'static str> {
         let now = self.log.now();
+        let is_signing = log_status::signing(&self.log) == SigningStatus::Open;
         let faults = [
-            (
-                log_status::signing(&self.log) != SigningStatus::Open,
-                "the log is not open for signing; see `cresset status`",
-            ),
+            (!is_signing, "the log is not open for signing; see `cresset status`"),
             (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
             (self.disk.disk_trouble().is_some(), "the disk is full, damaged or refuses writes"),
             (self.log.membership.snapshot().roster.validity(now) == RosterValidity::Expired, "the roster has expired"),

@@ -142,6 +142,9 @@ impl StatusService {
             (CappedCount::Holds, holds),
             (CappedCount::Deferred, deferred),
         ];
+        let token_only = snapshot.groups.values().filter(|group| group.demand == Some(CustodyRequirement::OnToken));
+        let writer_role =
+            |lease: &Lease| format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host());
         Ok(StatusResponse {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
@@ -171,19 +174,11 @@ impl StatusService {
             not_taken: self.reviews.not_taken(),
             pq: self.lifecycle.keys.pq_custody().into(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
-            groups_refusing_software_keys: snapshot
-                .groups
-                .values()
-                .filter(|group| group.demand == Some(CustodyRequirement::OnToken))
-                .map(|group| group.name.clone())
-                .collect(),
+            groups_refusing_software_keys: token_only.map(|group| group.name.clone()).collect(),
             targets: self.targets.all(),
             warnings: self.warnings(now),
             disk: self.disk.disk(),
-            database: self
-                .lease
-                .as_ref()
-                .map(|lease| format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host())),
+            database: self.lease.as_ref().map(writer_role),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
     }
@@ -216,10 +211,8 @@ impl StatusService {
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
             if let MirroredLogStatus::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
-                warnings.push(format!(
-                    "{} signed two histories and is frozen; `cresset evidence` has the proof",
-                    log.origin
-                ));
+                let origin = &log.origin;
+                warnings.push(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"));
             }
         }
         if let Some(trouble) = self.lifecycle.keys.trouble().filter(|_| is_complete) {

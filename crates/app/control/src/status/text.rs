@@ -48,10 +48,8 @@ pub fn status(answer: &StatusResponse) -> String {
     table.row(["signing", &answer.gate.to_string()]);
     answer.database.iter().for_each(|database| table.row(["database", database]));
     table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
-    table.row([
-        "post-quantum keys",
-        &format!("on {}", if answer.pq == PqKeyStorage::Token { "the token" } else { "disk, wrapped by the token" }),
-    ]);
+    let custody = if answer.pq == PqKeyStorage::Token { "on the token" } else { "on disk, wrapped by the token" };
+    table.row(["post-quantum keys", custody]);
     table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
     let count = |field: CappedCount, number: u64| match answer.lower_bounds.contains(&field) {
         true => format!("{number} or more (counting stops there)"),

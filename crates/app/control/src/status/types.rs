@@ -197,17 +197,12 @@ mod log_status {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(crate) fn serialize<S: Serializer>(
-        status: &Option<MirroredLogStatus>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&status.map(|status| status.to_string()).unwrap_or_default())
+    pub(crate) fn serialize<S: Serializer>(status: &Option<MirroredLogStatus>, output: S) -> Result<S::Ok, S::Error> {
+        output.serialize_str(&status.map(|status| status.to_string()).unwrap_or_default())
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Option<MirroredLogStatus>, D::Error> {
-        Ok(Some(match String::deserialize(deserializer)?.as_str() {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Option<MirroredLogStatus>, D::Error> {
+        Ok(Some(match String::deserialize(input)?.as_str() {
             "" => return Ok(None),
             "growing" => MirroredLogStatus::Growing,
             "stale" => MirroredLogStatus::Stale,

@@ -56,7 +56,7 @@ pub struct SubjectValueArgument {
 /// Redacts the value, which is personal data.
 impl std::fmt::Debug for SubjectValueArgument {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Value").finish_non_exhaustive()
+        f.debug_struct("SubjectValueArgument").finish_non_exhaustive()
     }
 }
 
@@ -101,7 +101,7 @@ impl SubjectValueArgument {
     }
 }
 
-/// Returns an empty string at the end of input, which callers accept neither as a value nor as consent.
+/// Reads a line from standard input. At the end of input it is empty, which callers accept neither as a value nor as consent.
 fn read_line() -> String {
     io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default()
 }

@@ -65,11 +65,11 @@ impl SubjectRequests {
     pub fn find(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let mut findings = self.subjects.find(request)?;
         let accounts = self.accounts.snapshot();
-        let named = |recipient: SubjectDataRecipient| match AccountId::parse(&recipient.name)
-            .and_then(|id| accounts.get(&id))
-        {
-            Some(account) => SubjectDataRecipient { name: account.name.clone(), ..recipient },
-            None => recipient,
+        let named = |recipient: SubjectDataRecipient| {
+            let Some(account) = AccountId::parse(&recipient.name).and_then(|id| accounts.get(&id)) else {
+                return recipient;
+            };
+            SubjectDataRecipient { name: account.name.clone(), ..recipient }
         };
         for object in &mut findings.objects {
             object.accounts = std::mem::take(&mut object.accounts).into_iter().map(named).collect();

@@ -53,11 +53,8 @@ pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
         };
         table.row([&format!("{} {}", one.kind, clean(&one.id)), action]);
     }
-    if found.objects.is_empty() && found.items.is_empty() {
-        String::new()
-    } else {
-        format!("\nPlan:\n{}\n", table.render())
-    }
+    let is_empty = found.objects.is_empty() && found.items.is_empty();
+    if is_empty { String::new() } else { format!("\nPlan:\n{}\n", table.render()) }
 }
 
 fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
@@ -93,11 +90,8 @@ pub fn erasure(done: &ErasureReport) -> String {
             (!object.destroyed.is_empty()).then(|| format!("destroyed {}", list(&object.destroyed))),
             object.legal_hold.as_ref().map(|ground| format!("kept, not served: {ground}")),
         ];
-        let steps: Vec<String> = steps.into_iter().flatten().collect();
-        table.row([
-            &object.uuid,
-            &if steps.is_empty() { "no longer has the value".to_owned() } else { steps.join("; ") },
-        ]);
+        let steps = Vec::from_iter(steps.into_iter().flatten()).join("; ");
+        table.row([&object.uuid, if steps.is_empty() { "no longer has the value" } else { &steps }]);
     }
     let mut text = format!("Done:\n{}", table.render());
     text.extend(done.items.iter().map(|one| match one.keeps_rest {

@@ -48,8 +48,7 @@ pub fn list(client: &ControlClient, arguments: &WithdrawalsArguments, output: Ou
             })
         }
         None => {
-            let query =
-                QueryStringBuilder::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
+            let query = QueryStringBuilder::of("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
             let answer: WithdrawalsResponse = client.get_with("/v1/withdrawals", query)?;
             output.finish(&answer, if arguments.uuid.is_some() { text::one } else { text::list })
         }

@@ -62,6 +62,8 @@ pub struct WithdrawalService {
     pub(super) orders: OperatorActionLog,
 }
 
+type RouteState = State<WithdrawalService>;
+
 pub(crate) fn routes(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Router {
     Router::new()
         .route("/v1/withdrawals", get(list))
@@ -72,7 +74,7 @@ pub(crate) fn routes(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Rout
         .with_state(recalls)
 }
 
-async fn withdraw(State(control): State<WithdrawalService>, caller: Caller, body: Body) -> ApiResult<WithdrawResponse> {
+async fn withdraw(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
@@ -89,21 +91,13 @@ async fn list(
     Ok(Json(answer))
 }
 
-async fn confirm(
-    State(control): State<WithdrawalService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<WithdrawalsResponse> {
+async fn confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawalsResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
 }
 
 /// Removes a withdrawn object from the suppression list, and records the operator.
-async fn allow(
-    State(control): State<WithdrawalService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<OperatorActionRecord> {
+async fn allow(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<OperatorActionRecord> {
     let request: AllowContentRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let uuid = parse_uuid(&request.object)?;
@@ -129,12 +123,8 @@ impl WithdrawalService {
         let uuid = parse_uuid(&request.object)?;
         let class = parse_class(&request.class).map_err(ServiceError::usage)?;
         let reason = reason_of(request.reason)?;
-        let done = self.withdrawals.withdraw(&LocalWithdrawalRequest {
-            uuid,
-            class,
-            reason: reason.clone(),
-            by: format!("user {uid}"),
-        })?;
+        let by = format!("user {uid}");
+        let done = self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
         self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
         if request.now {
             self.withdrawals.confirm(DestructionScope::Object(uuid))?;
@@ -186,7 +176,7 @@ impl WithdrawalService {
             }
             (None, Some(hub)) => {
                 let roster = self.log.membership.snapshot().roster.clone();
-                let hub = roster.find(hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
+                let hub = roster.find(hub).map_err(ServiceError::not_found_text)?;
                 (DestructionScope::From(hub.id), format!("all that {} withdrew", hub.domain))
             }
             _ => return Err(ServiceError::usage("name either one object or one hub")),
@@ -264,7 +254,7 @@ impl WithdrawalService {
         Ok(self.received(own)?.pop().map(|withdrawal| withdrawal.here))
     }
 
-    /// One entry for each object of these cases, with the least advanced state of its versions.
+    /// Merges the withdrawn versions of each object into one entry, which shows the version that is furthest from destruction.
     pub fn received(
         &self,
         cases: impl Iterator<Item = WithdrawalCase>,
@@ -296,9 +286,8 @@ impl WithdrawalService {
     /// Country and domain.
     fn name(&self, hub: &HubId) -> (String, String) {
         let roster = self.log.membership.snapshot().roster.clone();
-        roster
-            .hub(hub)
-            .map_or_else(|| (String::new(), hub.to_string()), |hub| (hub.country.to_string(), hub.domain.clone()))
+        let Some(entry) = roster.hub(hub) else { return (String::new(), hub.to_string()) };
+        (entry.country.to_string(), entry.domain.clone())
     }
 }
 

@@ -110,7 +110,7 @@ pub struct OwnWithdrawal {
     /// POSIX seconds.
     pub at: u64,
     pub versions: usize,
-    /// Absent if a stricter version withdrew only the copies of others.
+    /// This hub's copy. Absent if the object was republished with a stricter label, which withdraws only other hubs' copies.
     pub here: Option<CopyStatus>,
     /// Recipients first.
     pub hubs: Vec<HubReceipt>,
@@ -205,12 +205,7 @@ impl WithdrawalsResponse {
         let omitted = omitted + received.len().saturating_sub(limit);
         received.sort_by_key(|withdrawal| std::cmp::Reverse((withdrawal.here.awaits_person(), withdrawal.at)));
         received.truncate(limit);
-        Self {
-            own,
-            received,
-            omitted,
-            unseen_channels: UNSEEN_CHANNELS.map(str::to_owned).into(),
-            misp_servers: Vec::new(),
-        }
+        let unseen_channels = UNSEEN_CHANNELS.map(str::to_owned).into();
+        Self { own, received, omitted, unseen_channels, misp_servers: Vec::new() }
     }
 }

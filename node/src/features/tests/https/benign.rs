@@ -1,5 +1,6 @@
 //! The benign-value allowlist on a full node: lists with false positives, operators' entries, and explanations.
 
+use cresset_control::benign::ImportQuery;
 use cresset_control::benign::types::{BenignChange, BenignRequest};
 use cresset_control::search::listing::BlockListExplainer;
 use cresset_control::search::types::{BlockListExplainRequest, BlockListExplanation};
@@ -33,7 +34,8 @@ fn change(node: &TestNode, order: BenignChange, value: &str, expires_in_s: Optio
 
 fn import(node: &TestNode, entries: &[&str]) {
     let list = json!({ "name": "Partners", "type": "hostname", "list": entries }).to_string().into_bytes();
-    node.node.control.benign.import(OPERATOR, list, "a test".into(), None).unwrap();
+    let query = ImportQuery { reason: "a test".into(), expires_in_s: None };
+    node.node.control.benign.import(OPERATOR, list, query).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -56,7 +56,7 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
     let answer: OrganisationAssets =
         match orders.into_iter().find_map(|(is_set, order)| is_set.then_some(order)).or(adds) {
             Some(order) => client.post(ROUTE, &AssetRequest { order, account: account.clone(), assets })?,
-            None => client.get_with(ROUTE, QueryStringBuilder::default().with("account", Some(account)))?,
+            None => client.get_with(ROUTE, QueryStringBuilder::of("account", Some(account)))?,
         };
     output.finish(&answer, described)
 }

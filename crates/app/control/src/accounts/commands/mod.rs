@@ -162,6 +162,7 @@ pub struct AccountRoleArguments {
 }
 
 pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
+    let id = |named: &AccountArguments| named.account.clone();
     let (order, done) = match command {
         AccountCommand::List(arguments) => return list(client, arguments, output),
         AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
@@ -182,13 +183,12 @@ pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> 
             AccountRequest::Revoke { account: named.account.clone(), role: named.role },
             "does not have the alert role any more",
         ),
-        AccountCommand::Disable(named) => (
-            AccountRequest::Disable { account: named.account.clone() },
-            "is disabled: its calls are refused from now on",
-        ),
-        AccountCommand::Enable(named) => (AccountRequest::Enable { account: named.account.clone() }, "is enabled"),
+        AccountCommand::Disable(named) => {
+            (AccountRequest::Disable { account: id(named) }, "is disabled: its calls are refused from now on")
+        }
+        AccountCommand::Enable(named) => (AccountRequest::Enable { account: id(named) }, "is enabled"),
         AccountCommand::Remove(named) => {
-            (AccountRequest::Remove { account: named.account.clone() }, "is removed, including its name and keys")
+            (AccountRequest::Remove { account: id(named) }, "is removed, including its name and keys")
         }
     };
     let answer: AccountList = client.post("/v1/accounts", &order)?;
@@ -238,8 +238,7 @@ fn outcome(done: &str, answer: &AccountList) -> String {
 
 fn list(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
     let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
-    let query = QueryStringBuilder::default()
-        .with("search", search.as_ref())
+    let query = QueryStringBuilder::of("search", search.as_ref())
         .with("kind", kind.map(kind_name))
         .with("expiring_days", *expiring)
         .with("limit", *limit)
@@ -284,7 +283,7 @@ fn rights(account: &AccountSummary) -> String {
         (AccountKind::Constituent, _, true) => "TLP:AMBER",
         (AccountKind::Constituent, _, false) => "TLP:GREEN",
     };
-    let groups: Vec<&str> = account.groups.iter().map(String::as_str).collect();
+    let groups = &account.groups;
     let groups = if groups.is_empty() { String::new() } else { format!("; groups {}", groups.join(", ")) };
     let writes = match (account.publishes, account.contributes) {
         (true, _) => "; publishes",

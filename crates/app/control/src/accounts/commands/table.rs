@@ -56,8 +56,7 @@ pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output
     let path = arguments.keys_out.as_path();
     let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
     let send = |dry_run: bool| {
-        let query = QueryStringBuilder::default()
-            .with("dry_run", Some(dry_run))
+        let query = QueryStringBuilder::of("dry_run", Some(dry_run))
             .with("days", Some(arguments.days))
             .with("read_only", Some(arguments.read_only))
             .with("new_keys", Some(arguments.new_keys))
@@ -82,7 +81,7 @@ pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output
 }
 
 pub(super) fn export(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::default().with("search", arguments.search.as_ref());
+    let query = QueryStringBuilder::of("search", arguments.search.as_ref());
     let table: AccountTable = client.get_with("/v1/accounts/export", query)?;
     let Some(path) = &arguments.out else { return output.finish(&table, |table| table.csv.clone()) };
     files::write_private(path, table.csv.as_bytes())?;

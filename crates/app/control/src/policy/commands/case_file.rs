@@ -42,11 +42,8 @@ fn parse(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
             add(&mut whole, own);
         }
         let what = whole.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
-        PolicyTestCase::read(&whole).map_err(|source| CaseSyntaxError::Case {
-            number: number + 1,
-            what,
-            source: Box::new(source),
-        })
+        let invalid = |source| CaseSyntaxError::Case { number: number + 1, what, source: Box::new(source) };
+        PolicyTestCase::read(&whole).map_err(invalid)
     };
     cases.into_iter().enumerate().map(case).collect()
 }

@@ -108,11 +108,5 @@ fn text(tested: &PolicyTestReport) -> String {
     if !tested.untested.is_empty() {
         text.push_str(&format!("no case is decided by {}\n", tested.untested.join(", ")));
     }
-    text.push_str(&format!(
-        "{}: {} passed, {} failed\n",
-        counted(tested.cases.len(), "case"),
-        tested.passed,
-        tested.failed
-    ));
-    text
+    format!("{text}{}: {} passed, {} failed\n", counted(tested.cases.len(), "case"), tested.passed, tested.failed)
 }

@@ -47,7 +47,7 @@ fn agreed(client: &ControlClient) -> Option<PolicyBundle> {
 }
 
 pub(super) fn text(checked: &PolicyCheckReport) -> String {
-    let mut text: String = checked.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
+    let text: String = checked.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
     let count = |severity| checked.findings.iter().filter(|finding| finding.severity == severity).count();
     let summary = match (count(Severity::Error), count(Severity::Warning)) {
         (0, 0) => "no mistake found".to_owned(),
@@ -55,8 +55,7 @@ pub(super) fn text(checked: &PolicyCheckReport) -> String {
         (errors, 0) => counted(errors, "error"),
         (errors, warnings) => format!("{}, {}", counted(errors, "error"), counted(warnings, "warning")),
     };
-    text.push_str(&format!("{}: {summary}\n", counted(checked.rules.len(), "rule")));
-    text
+    format!("{text}{}: {summary}\n", counted(checked.rules.len(), "rule"))
 }
 
 /// Renders a finding with its underlined source line, like a compiler.
@@ -70,13 +69,12 @@ fn finding_text(finding: &PolicyFinding) -> String {
     let gutter = " ".repeat(number.len());
     let before: String = place.source.chars().take(place.column.saturating_sub(1)).collect();
     let mark = " ".repeat(clean(&before).chars().count()) + &"^".repeat(place.length);
-    let mut text = format!(
-        "{severity}: {}\n{gutter}--> {}:{number}:{}\n{number} | {}\n{gutter} | {mark}\n",
+    format!(
+        "{severity}: {}\n{gutter}--> {}:{number}:{}\n{number} | {}\n{gutter} | {mark}\nhint: {}\n",
         clean(&finding.message),
         clean(&place.file),
         place.column,
         clean(&place.source),
-    );
-    text.push_str(&format!("hint: {}\n", clean(&finding.hint)));
-    text
+        clean(&finding.hint)
+    )
 }

@@ -25,8 +25,7 @@ fn ask(
     route: &str,
     arguments: &PolicyExplainArguments,
 ) -> Result<ExplainResponse, CommandError> {
-    let query = QueryStringBuilder::default()
-        .with("hub", Some(&arguments.hub))
+    let query = QueryStringBuilder::of("hub", Some(&arguments.hub))
         .with("group", arguments.group.as_ref())
         .with("to", arguments.to.as_ref())
         .with("only", Some(arguments.only))

@@ -28,12 +28,11 @@ fn text(answer: &ImpactResponse) -> String {
     let country = &answer.country;
     let domain = &answer.domain;
     let since = time(answer.since);
-    let mut text = if releases.is_empty() {
+    let text = if releases.is_empty() {
         format!("{country} {domain} received nothing from this hub since {since}.\n")
     } else {
         let what = format!("{} in {}", counted(objects, "object"), counted(releases.len(), "release"));
         format!("{country} {domain} received {what} from this hub since {since}.\n\n{}", table.render())
     };
-    text.push_str(&impact::commands::gaps(answer));
-    text
+    text + &impact::commands::gaps(answer)
 }
