@@ -104,8 +104,10 @@ impl Console {
     fn pages(&self) -> Router {
         let services = &self.services;
         let queue = services.operations.as_ref().map(|operations| operations.queue.clone());
+        let sources =
+            inbox::InboxSources { alerts: services.alerts.clone(), matching: services.matching.clone(), queue };
         let mut pages = situation::routes(services.alerts.clone(), services.reports.activity.clone())
-            .merge(inbox::routes(services.alerts.clone(), services.matching.clone(), queue))
+            .merge(inbox::routes(sources))
             .merge(alerts::routes(services.alerts.clone(), self.closing.clone()))
             .merge(objects::routes(&self.site.context))
             .merge(accounts::routes());

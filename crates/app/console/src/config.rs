@@ -36,19 +36,16 @@ pub struct SignOnConfig {
     /// The console's client ID at the provider.
     pub client_id: String,
     /// File with the client secret; none for a public client.
-    #[serde(default)]
     pub client_secret_file: Option<PathBuf>,
     /// The claim that is matched against an account's subject.
     #[serde(default = "default_claim")]
     pub claim: String,
     /// The provider's certificate or authority in PEM; the system's authorities if absent.
-    #[serde(default)]
     pub ca: Option<PathBuf>,
     /// Non-public networks that the provider may be in.
     #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
     pub networks: Vec<IpNet>,
     /// HTTP proxy for requests to the provider.
-    #[serde(default)]
     pub proxy: Option<String>,
 }
 

@@ -13,7 +13,7 @@ use cresset_ui::{Page, PageResult, Viewer, render};
 
 use crate::alerts::present::{self, ShowAlert, ShowMessage};
 use crate::navigation;
-use crate::operations::{DecisionQueues, PendingItemSummary};
+use crate::operations::{DecisionQueues, PendingSummary};
 
 const ROWS_MAX: usize = 100;
 /// Maximum number of open alerts to scan for missing acknowledgements.
@@ -41,20 +41,16 @@ struct InboxTask {
     due: Option<u64>,
 }
 
-/// If `queue` is `None`, the inbox omits items that await a release decision.
-pub(crate) fn routes(
-    alerts: Arc<AlertService>,
-    matching: Arc<MatchingService>,
-    queue: Option<Arc<DecisionQueues>>,
-) -> Router {
-    Router::new().route("/inbox", get(show)).with_state(InboxSources { alerts, matching, queue })
+pub(crate) fn routes(sources: InboxSources) -> Router {
+    Router::new().route("/inbox", get(show)).with_state(sources)
 }
 
 #[derive(Clone)]
-struct InboxSources {
-    alerts: Arc<AlertService>,
-    matching: Arc<MatchingService>,
-    queue: Option<Arc<DecisionQueues>>,
+pub(crate) struct InboxSources {
+    pub(crate) alerts: Arc<AlertService>,
+    pub(crate) matching: Arc<MatchingService>,
+    /// If `None`, the inbox omits items that await a release decision.
+    pub(crate) queue: Option<Arc<DecisionQueues>>,
 }
 
 async fn show(State(InboxSources { alerts, matching, queue }): State<InboxSources>, viewer: Viewer) -> PageResult {
@@ -71,10 +67,9 @@ async fn show(State(InboxSources { alerts, matching, queue }): State<InboxSource
         let requests = alerts.messages(reader, &open(ROWS_MAX + 1))?;
         let mut tasks: Vec<InboxTask> = waiting.into_iter().map(InboxTask::from).collect();
         for request in requests {
-            let holding =
-                request.about.as_deref().map(|about| present::holding(&context, reader, about)).transpose()?;
+            let holding = present::holding(&context, reader, &request)?;
             let mut task = InboxTask::from(request);
-            if let Some(holding) = holding.flatten() {
+            if let Some(holding) = holding {
                 let objects = cresset_ui::text::counted(holding.objects.len(), "object");
                 task.summary += &format!(" · It reveals a value that is in {objects} of yours");
             }
@@ -105,8 +100,8 @@ impl InboxTask {
     }
 }
 
-impl From<PendingItemSummary> for InboxTask {
-    fn from(item: PendingItemSummary) -> Self {
+impl From<PendingSummary> for InboxTask {
+    fn from(item: PendingSummary) -> Self {
         let parts = [item.source.clone(), cresset_ui::text::sentence(&item.reason)];
         Self {
             kind: item.kind.label(),

@@ -19,6 +19,7 @@ mod config;
 mod error;
 #[cfg(test)]
 mod fixture;
+mod hubs;
 mod inbox;
 mod navigation;
 mod objects;

@@ -107,11 +107,9 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
         "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
         "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
         _ => {
-            rights::require_manageable(operator, account)?;
-            (
-                action != "key" || rights::may_give_key(operator, account),
-                "You cannot create an API key for another person.",
-            )
+            rights::obstacle(operator, account).map_or(Ok(()), |reason| Err(PageError::forbidden(reason)))?;
+            let is_allowed = action != "key" || rights::may_give_key(operator, account);
+            (is_allowed, "You cannot create an API key for another person.")
         }
     };
     let refuse = || PageError::forbidden(refusal).hint("Use `cresset account` instead.");

@@ -54,11 +54,8 @@ pub(super) async fn show(State(waiting): State<Arc<PendingImports>>, viewer: Vie
     page(&waiting, &viewer, form, count("created").zip(count("updated")))
 }
 
-pub(super) async fn submit(
-    State(waiting): State<Arc<PendingImports>>,
-    viewer: Viewer,
-    Form { fields, files }: Form,
-) -> PageResult {
+pub(super) async fn submit(State(waiting): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
+    let Form { fields, files } = form;
     viewer.require_operator()?;
     match fields.text("action") {
         "import" => import(&waiting, &viewer, fields).await,

@@ -25,11 +25,7 @@ pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static
     }
 }
 
-pub(super) fn require_manageable(operator: &Account, account: &Account) -> Result<(), PageError> {
-    obstacle(operator, account).map_or(Ok(()), |reason| Err(PageError::forbidden(reason)))
-}
-
-/// Never true for a person's account, because the key would let the operator impersonate a colleague.
+/// Whether the operator may create an API key for the account. Never for a person: the operator could impersonate that colleague.
 pub(super) fn may_give_key(operator: &Account, account: &Account) -> bool {
     obstacle(operator, account).is_none() && account.kind != ClientKind::Person
 }

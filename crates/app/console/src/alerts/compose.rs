@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertEntry, AlertForm, AlertService, UpdateForm};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with};
 
-use super::forms::{self, SelectOptions, finish, prose, reject, words};
+use super::forms::{self, Alerts, SelectOptions, finish, prose, reject, words};
 use super::present::ShowAlert;
 use crate::navigation;
 
@@ -36,11 +36,7 @@ pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
     new_page(&viewer, form)
 }
 
-pub(super) async fn send(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Form { mut fields, .. }: Form,
-) -> PageResult {
+pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let text = |name| fields.text(name).to_owned();
     let alert = AlertForm {
@@ -69,22 +65,14 @@ pub(super) async fn send(
     }
 }
 
-pub(super) async fn edit(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-) -> PageResult {
+pub(super) async fn edit(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     let entry = own_entry(&alerts, &viewer, &id).await?;
     let form = current_values(&entry);
     update_page(&viewer, entry, form)
 }
 
-pub(super) async fn update(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    Form { mut fields, .. }: Form,
-) -> PageResult {
+pub(super) async fn update(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+    let mut fields = form.fields;
     let entry = own_entry(&alerts, &viewer, &id).await?;
     let update = UpdateForm {
         note: prose(&fields, "note"),
@@ -106,22 +94,16 @@ pub(super) async fn update(
     }
 }
 
-pub(super) async fn clear(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    Form { fields, .. }: Form,
-) -> PageResult {
+pub(super) async fn clear(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+    let fields = form.fields;
     let entry = own_entry(&alerts, &viewer, &id).await?;
     match alerts.clear(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, prose(&fields, "reason")).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(mut error) => {
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
-                invalid
-                    .0
-                    .iter_mut()
-                    .filter(|fault| fault.field == "note")
-                    .for_each(|fault| fault.field = "reason".into());
+                for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
+                    fault.field = "reason".into();
+                }
             }
             let mut form = current_values(&entry).with("reason", fields.raw("reason"));
             reject(&mut form, error)?;

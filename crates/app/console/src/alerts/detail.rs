@@ -9,7 +9,7 @@ use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorR
 use cresset_attachments::pages::AttachmentRow;
 use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, object_id, render, text};
 
-use super::forms::page_error;
+use super::forms::{Alerts, page_error};
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, AttachmentsExtension};
 use crate::navigation;
@@ -30,7 +30,7 @@ struct DetailPage {
 }
 
 pub(super) async fn show(
-    State(alerts): State<Arc<AlertService>>,
+    State(alerts): Alerts,
     files: AttachmentsExtension,
     viewer: Viewer,
     Path(id): Path<String>,
@@ -39,21 +39,15 @@ pub(super) async fn show(
     let listed = alerts.clone();
     let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
-        return render(&DetailPage {
-            page: viewer.page(navigation::ALERTS, entry.title()),
-            entry,
-            detail: None,
-            map: None,
-            related: Vec::new(),
-            attached: Vec::new(),
-        });
+        let page = viewer.page(navigation::ALERTS, entry.title());
+        return render(&DetailPage { page, entry, detail: None, map: None, related: Vec::new(), attached: Vec::new() });
     }
     opened(alerts, files, &viewer, &entry.id).await
 }
 
 /// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
 pub(super) async fn open(
-    State(alerts): State<Arc<AlertService>>,
+    State(alerts): Alerts,
     files: AttachmentsExtension,
     viewer: Viewer,
     Path(id): Path<String>,
@@ -63,7 +57,7 @@ pub(super) async fn open(
 }
 
 pub(super) async fn acknowledge(
-    State(alerts): State<Arc<AlertService>>,
+    State(alerts): Alerts,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { fields, .. }: Form,

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertService, EarlyWarningDraft, EarlyWarningForm};
 use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, object_id, render_with, text};
 
-use super::forms::{finish, page_error, prose, reject};
+use super::forms::{Alerts, finish, page_error, prose, reject};
 use crate::navigation;
 
 #[derive(Template)]
@@ -19,21 +19,13 @@ struct DraftPage {
     form: FormFields,
 }
 
-pub(super) async fn prepare(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-) -> PageResult {
+pub(super) async fn prepare(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     viewer.require_operator()?;
     draft_page(&alerts, &viewer, id, None).await
 }
 
-pub(super) async fn send(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    Form { mut fields, .. }: Form,
-) -> PageResult {
+pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+    let mut fields = form.fields;
     viewer.require_operator()?;
     let description = prose(&fields, "description");
     let note = prose(&fields, "note");
@@ -54,15 +46,11 @@ async fn draft_page(
     typed: Option<FormFields>,
 ) -> PageResult {
     let author = AlertAuthor::in_console(&viewer.account);
-    let draft = alerts
-        .prepare_early_warning(&author, object_id(&alert)?, EarlyWarningForm::default())
-        .await
-        .map_err(page_error)?;
+    let id = object_id(&alert)?;
+    let draft = alerts.prepare_early_warning(&author, id, EarlyWarningForm::default()).await.map_err(page_error)?;
     let prepared =
         || FormFields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
     let form = typed.unwrap_or_else(prepared);
-    render_with(
-        form.status(),
-        &DraftPage { page: viewer.page(navigation::ALERTS, "Early warning"), alert, draft, form },
-    )
+    let page = viewer.page(navigation::ALERTS, "Early warning");
+    render_with(form.status(), &DraftPage { page, alert, draft, form })
 }

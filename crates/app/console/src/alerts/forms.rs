@@ -1,8 +1,11 @@
 //! Select options and response helpers shared by the alert forms.
 
+use std::sync::Arc;
+
 use askama::Template;
+use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
-use cresset_alerts::{AlertError, AlertKind, AlertSendResult, SECTORS, Severity};
+use cresset_alerts::{AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_protocol::object::marking::Tlp;
@@ -11,6 +14,8 @@ use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::present::kind_name;
 use crate::navigation;
+
+pub(super) type Alerts = State<Arc<AlertService>>;
 
 /// Select options as `(value, label)`.
 pub(super) type SelectOptions = Vec<(String, String)>;
@@ -55,11 +60,8 @@ pub(super) fn page_error(error: AlertError) -> PageError {
 
 /// Splits a field at commas, semicolons and whitespace.
 pub(super) fn words(form: &FormFields, name: &str) -> Vec<String> {
-    form.text(name)
-        .split([',', ';', ' ', '\n', '\r', '\t'])
-        .filter(|word| !word.is_empty())
-        .map(str::to_owned)
-        .collect()
+    let separators = [',', ';', ' ', '\n', '\r', '\t'];
+    form.text(name).split(separators).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
 /// Returns a text area's content, with CR LF normalised to LF.
@@ -100,17 +102,7 @@ pub(super) fn deadlines(default: &str) -> SelectOptions {
 }
 
 pub(super) fn hubs(hub: &HubInfo) -> SelectOptions {
-    let membership = hub.membership();
-    let others: Vec<_> =
-        membership.roster.hubs().iter().filter(|other| other.id != hub.id() && other.status.in_standing()).collect();
-    let mut options = SelectOptions::new();
-    for other in &others {
-        let shares_country = others.iter().filter(|third| third.country == other.country).count() > 1;
-        let name = text::country(other.country.to_string());
-        options.push((other.domain.clone(), if shares_country { format!("{name} ({})", other.domain) } else { name }));
-    }
-    options.sort_by(|one, other| one.1.cmp(&other.1));
-    options
+    crate::hubs::options(hub, hub.membership().roster.hubs().iter().filter(|other| other.status.in_standing()))
 }
 
 pub(super) fn groups(hub: &HubInfo) -> SelectOptions {

@@ -1,12 +1,11 @@
 //! The list of alerts.
 
-use std::sync::Arc;
-
 use askama::Template;
 use axum::extract::State;
-use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
+use cresset_alerts::{AlertEntry, AlertFilter};
 use cresset_ui::{FormFields, Page, PageResult, Viewer, render};
 
+use super::forms::Alerts;
 use super::present::ShowAlert;
 use crate::navigation;
 
@@ -21,7 +20,7 @@ struct ListPage {
     is_cut: bool,
 }
 
-pub(super) async fn show(State(alerts): State<Arc<AlertService>>, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Alerts");
     let open = !query.has("show", "all");
     let filter = AlertFilter { open, since: None, limit: ROWS_MAX + 1 };

@@ -1,6 +1,7 @@
 //! Formats alerts and messages for display in lists.
 
 use cresset_alerts::{AlertEntry, AlertKind, MessageEntry, MessageKind, Severity};
+use cresset_api::output::abridged;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
@@ -58,10 +59,7 @@ impl ShowAlert for AlertEntry {
         let mut parts = vec![self.from.country_name()];
         if let Some(alert) = &self.alert {
             parts.push(kind_name(alert.kind));
-            let sectors: Vec<String> = alert.sectors.iter().take(3).map(sector_name).collect();
-            let more = alert.sectors.len() - sectors.len();
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            parts.extend((!sectors.is_empty()).then(|| sectors.join(", ") + &more));
+            parts.extend((!alert.sectors.is_empty()).then(|| abridged(alert.sectors.iter().map(sector_name), 3)));
         }
         parts.join(" · ")
     }
@@ -137,13 +135,14 @@ pub(super) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String,
     Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
 }
 
-/// Finds this hub's objects that contain the value revealed by object `id` after a private match; `None` if it reveals none.
+/// After private matching, another hub may send a request that discloses the matched value. Finds this hub's objects that contain
+/// that value; `None` for any other message.
 pub(crate) fn holding(
     context: &GatewayContext,
     reader: &Reader<'_>,
-    id: &str,
+    message: &MessageEntry,
 ) -> Result<Option<LocalMatches>, ServiceError> {
-    let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+    let Some(Ok(uuid)) = message.about.as_deref().map(ObjectUuid::parse_hyphenated) else { return Ok(None) };
     cresset_matching::holding(&context.access, context.hub.id(), reader, &uuid)
 }
 

@@ -8,7 +8,7 @@ use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, Messa
 use cresset_matching::LocalMatches;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render, render_with};
 
-use super::forms::{self, SelectOptions, finish, prose, reject};
+use super::forms::{self, Alerts, SelectOptions, finish, prose, reject};
 use super::present::{self, ShowMessage};
 use crate::navigation;
 
@@ -37,12 +37,12 @@ struct ThreadPage {
     messages: Vec<MessageEntry>,
     /// URL path and title of the object that the thread is about, if the viewer may see it.
     subject: Option<(String, String)>,
-    /// This hub's matching objects, if the subject reveals a value after a private match.
+    /// If the request discloses a value from private matching: this hub's objects that contain it.
     holding: Option<LocalMatches>,
     form: FormFields,
 }
 
-pub(super) async fn list(State(alerts): State<Arc<AlertService>>, viewer: Viewer) -> PageResult {
+pub(super) async fn list(State(alerts): Alerts, viewer: Viewer) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Alerts");
     let filter = AlertFilter { limit: ROWS_MAX, ..AlertFilter::default() };
     render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
@@ -57,11 +57,7 @@ pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
     ask_page(&viewer, form.with("kind", kind.name()))
 }
 
-pub(super) async fn send(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Form { mut fields, .. }: Form,
-) -> PageResult {
+pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let [kind, about, unit, label] = ["kind", "about", "unit", "label"].map(|name| fields.text(name).to_owned());
     let message = MessageForm { kind, about, unit, label, text: prose(&fields, "text"), to: fields.all("to") };
@@ -74,20 +70,12 @@ pub(super) async fn send(
     }
 }
 
-pub(super) async fn thread(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-) -> PageResult {
+pub(super) async fn thread(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     thread_page(alerts, &viewer, &id, FormFields::default()).await
 }
 
-pub(super) async fn answer(
-    State(alerts): State<Arc<AlertService>>,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    Form { mut fields, .. }: Form,
-) -> PageResult {
+pub(super) async fn answer(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+    let mut fields = form.fields;
     viewer.require_operator()?;
     let kind = MessageKind::Answer.to_string();
     let about = object_id(&id)?.hyphenated();
@@ -119,8 +107,7 @@ async fn thread_page(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form:
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
         let subject = first.about.as_deref().map(|about| present::reference(reader, about)).transpose()?.flatten();
-        let holding =
-            first.about.as_deref().map(|about| present::holding(&context, reader, about)).transpose()?.flatten();
+        let holding = present::holding(&context, reader, &first)?;
         Ok((first, messages, subject, holding))
     });
     let (first, messages, subject, holding) = read.await?;

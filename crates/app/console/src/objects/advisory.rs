@@ -1,6 +1,6 @@
 //! Summarises a CSAF advisory for display: vulnerabilities, affected products and remediations.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use cresset_ui::StatusTone;
 use cresset_ui::text::label;
@@ -162,7 +162,7 @@ impl Vulnerability {
 }
 
 impl<'d> ProductTree<'d> {
-    /// Recursion is bounded by the JSON parser's depth limit.
+    /// Collects the products and groups below `node`. Recursion is bounded by the JSON parser's depth limit.
     fn add(&mut self, node: &'d Value) {
         match node {
             Value::Array(members) => members.iter().for_each(|member| self.add(member)),
@@ -177,12 +177,8 @@ impl<'d> ProductTree<'d> {
     }
 
     fn products<'i>(&self, ids: impl Iterator<Item = &'i Value>) -> ProductNameList {
-        let mut names: Vec<&str> = Vec::new();
-        for id in ids.filter_map(Value::as_str) {
-            names.push(self.names.get(id).copied().unwrap_or(id));
-        }
-        names.sort_unstable();
-        names.dedup();
+        let ids = ids.filter_map(Value::as_str);
+        let names: BTreeSet<&str> = ids.map(|id| self.names.get(id).copied().unwrap_or(id)).collect();
         let shown = names.iter().take(PRODUCTS_MAX).map(|name| shortened(name, NAME_CHARS_MAX));
         ProductNameList { names: shown.collect(), total: names.len() }
     }

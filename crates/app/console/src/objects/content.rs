@@ -28,7 +28,7 @@ const RULES_PER_PAGE: usize = 10;
 
 /// How an object is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PresentationKind {
+pub(super) enum Presentation {
     Report,
     Advisory,
     Rules,
@@ -48,13 +48,21 @@ pub(super) struct ObjectOverview {
 
 /// One page of an object. At most one of the lists has items.
 pub(super) struct PagedObjectContent {
-    pub(super) kind: PresentationKind,
+    pub(super) kind: Presentation,
     pub(super) overview: Arc<ObjectOverview>,
     pub(super) pager: Pager,
     pub(super) indicators: Vec<IndicatorRow>,
     pub(super) vulnerabilities: Vec<(Vulnerability, ExploitationNote)>,
     pub(super) rules: Vec<DetectionRuleView>,
     pub(super) parts: Vec<UnitRow>,
+}
+
+pub(super) struct ObjectRequest {
+    pub(super) exploited: Arc<ExploitedListStore>,
+    pub(super) fields: FormFields,
+    /// Whether to list all units instead of using the type-specific layout.
+    pub(super) as_parts: bool,
+    pub(super) opens_red: bool,
 }
 
 /// Whether a vulnerability is known to be exploited, and according to which source.
@@ -69,7 +77,7 @@ impl Memo for ObjectOverview {
     }
 }
 
-impl PresentationKind {
+impl Presentation {
     /// Returns the kind and display name for a media type.
     pub(super) fn of(media_type: &str) -> (Self, &'static str) {
         match media_type {
@@ -100,11 +108,10 @@ impl PresentationKind {
 }
 
 impl ObjectOverview {
-    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: PresentationKind) -> Self {
+    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: Presentation) -> Self {
         let schema = units::schema(context, shown);
         let view = shown.view();
-        let document =
-            (kind == PresentationKind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
+        let document = (kind == Presentation::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
         Self {
             outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.lists(unit)),
@@ -123,33 +130,28 @@ impl ObjectOverview {
 }
 
 impl PagedObjectContent {
-    /// Builds the requested page. With `as_parts`, lists all units instead of using the type-specific layout.
     pub(super) fn new(
         viewer: &Viewer,
-        exploited: &ExploitedListStore,
         reader: &Reader<'_>,
         shown: &AuthorisedView,
-        request: &FormFields,
-        as_parts: bool,
-        is_opened: bool,
+        request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let (kind, _) = PresentationKind::of(&shown.view().share().media_type);
+        let (kind, _) = Presentation::of(&shown.view().share().media_type);
         let all = shown.view().units();
         let overview = reader.memoise(shown.grant(), || ObjectOverview::new(context, shown, kind));
-        let is_unreadable = kind == PresentationKind::Advisory && overview.advisory.is_none();
-        let kind = if as_parts || is_unreadable { PresentationKind::Other } else { kind };
+        let is_unreadable = kind == Presentation::Advisory && overview.advisory.is_none();
+        let kind = if request.as_parts || is_unreadable { Presentation::Other } else { kind };
         let vulnerabilities = overview.advisory.as_ref().map(|it| it.vulnerabilities.as_slice()).unwrap_or_default();
         let listed = &overview.outline.listed;
+        let paged = |total, per_page| Pager::of(&request.fields, total, per_page, request.opens_red);
         let pager = match kind {
-            PresentationKind::Report | PresentationKind::Events | PresentationKind::File => {
-                Pager::of(request, listed.len(), INDICATORS_PER_PAGE, is_opened)
+            Presentation::Report | Presentation::Events | Presentation::File => {
+                paged(listed.len(), INDICATORS_PER_PAGE)
             }
-            PresentationKind::Advisory => {
-                Pager::of(request, vulnerabilities.len(), VULNERABILITIES_PER_PAGE, is_opened)
-            }
-            PresentationKind::Rules => Pager::of(request, listed.len(), RULES_PER_PAGE, is_opened),
-            PresentationKind::Other => Pager::new(request, all.len(), is_opened),
+            Presentation::Advisory => paged(vulnerabilities.len(), VULNERABILITIES_PER_PAGE),
+            Presentation::Rules => paged(listed.len(), RULES_PER_PAGE),
+            Presentation::Other => Pager::new(&request.fields, all.len(), request.opens_red),
         };
         let range = pager.range();
         let positions = listed.get(pager.range()).unwrap_or_default();
@@ -163,13 +165,13 @@ impl PagedObjectContent {
             parts: Vec::new(),
         };
         match kind {
-            PresentationKind::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
-            PresentationKind::Events => {
+            Presentation::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
+            Presentation::Events => {
                 content.indicators = rows::rows(context, reader, shown, positions)?;
                 rows::add_events(context, shown, &mut content.indicators);
             }
-            PresentationKind::Advisory => {
-                let catalogue = exploited.catalogue()?;
+            Presentation::Advisory => {
+                let catalogue = request.exploited.catalogue()?;
                 let now = context.hub.now();
                 let mut rated =
                     Vec::from_iter(vulnerabilities.iter().map(|it| (it, ExploitationNote::new(&catalogue, it, now))));
@@ -178,21 +180,21 @@ impl PagedObjectContent {
                 let on_page = rated.into_iter().skip(range.start).take(range.len());
                 content.vulnerabilities = on_page.map(|(it, exploitation)| (it.clone(), exploitation)).collect();
             }
-            PresentationKind::Rules => {
+            Presentation::Rules => {
                 content.rules = all.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
             }
-            PresentationKind::File => {}
-            PresentationKind::Other => content.parts = units::rows(context, shown, range),
+            Presentation::File => {}
+            Presentation::Other => content.parts = units::rows(context, shown, range),
         }
         Ok(content)
     }
 
     pub(super) fn is_events(&self) -> bool {
-        self.kind == PresentationKind::Events
+        self.kind == Presentation::Events
     }
 
     pub(super) fn is_parts(&self) -> bool {
-        self.kind == PresentationKind::Other
+        self.kind == Presentation::Other
     }
 }
 

@@ -33,11 +33,8 @@ impl TitledObject {
             None if handle.is_withdrawn => "TLP:RED object",
             None => CLOSED,
         };
-        Ok(Some(Self {
-            title: mark_exercise(title, open.as_ref().is_some_and(ReadGrant::shows_exercise)),
-            handle,
-            tlp,
-        }))
+        let title = mark_exercise(title, open.as_ref().is_some_and(ReadGrant::shows_exercise));
+        Ok(Some(Self { title, handle, tlp }))
     }
 }
 

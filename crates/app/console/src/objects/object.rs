@@ -21,7 +21,7 @@ use cresset_ui::text::counted;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render};
 use tokio::time::Instant;
 
-use super::content::{PagedObjectContent, PresentationKind};
+use super::content::{ObjectRequest, PagedObjectContent, Presentation};
 use super::download::conversions;
 use super::naming::{CLOSED, TitledObject, origin};
 use super::outline::{TopicNameList, shortened};
@@ -73,51 +73,24 @@ struct ObjectPageDetails {
 
 type ExploitedState = State<Arc<ExploitedListStore>>;
 
-struct ObjectPageRequest {
-    exploited: Arc<ExploitedListStore>,
-    fields: FormFields,
-    as_parts: bool,
-    opens_red: bool,
-}
-
-pub(super) async fn show(
-    State(exploited): ExploitedState,
-    viewer: Viewer,
-    Path(uuid): Path<String>,
-    fields: FormFields,
-) -> PageResult {
-    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: false, opens_red: false }).await
+pub(super) async fn show(state: ExploitedState, viewer: Viewer, id: Path<String>, fields: FormFields) -> PageResult {
+    page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: false, opens_red: false }).await
 }
 
 /// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
-pub(super) async fn open_red(
-    State(exploited): ExploitedState,
-    viewer: Viewer,
-    Path(uuid): Path<String>,
-    Form { fields, .. }: Form,
-) -> PageResult {
-    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: false, opens_red: true }).await
+pub(super) async fn open_red(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
+    page(viewer, &id, ObjectRequest { exploited: state.0, fields: form.fields, as_parts: false, opens_red: true }).await
 }
 
-pub(super) async fn parts(
-    State(exploited): ExploitedState,
-    viewer: Viewer,
-    Path(uuid): Path<String>,
-    fields: FormFields,
-) -> PageResult {
-    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: true, opens_red: false }).await
+pub(super) async fn parts(state: ExploitedState, viewer: Viewer, id: Path<String>, fields: FormFields) -> PageResult {
+    page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: true, opens_red: false }).await
 }
 
-pub(super) async fn red_parts(
-    State(exploited): ExploitedState,
-    viewer: Viewer,
-    Path(uuid): Path<String>,
-    Form { fields, .. }: Form,
-) -> PageResult {
-    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: true, opens_red: true }).await
+pub(super) async fn red_parts(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
+    page(viewer, &id, ObjectRequest { exploited: state.0, fields: form.fields, as_parts: true, opens_red: true }).await
 }
 
-async fn page(viewer: Viewer, uuid: &str, request: ObjectPageRequest) -> PageResult {
+async fn page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult {
     let started = Instant::now();
     let id = object_id(uuid)?;
     let person = viewer.clone();
@@ -132,7 +105,7 @@ async fn page(viewer: Viewer, uuid: &str, request: ObjectPageRequest) -> PageRes
         if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !request.as_parts && !has_red {
             return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
         }
-        let request = ObjectPageRequest { opens_red: has_red && request.opens_red, ..request };
+        let request = ObjectRequest { opens_red: has_red && request.opens_red, ..request };
         let shown = if request.opens_red { reader.open(&handle)? } else { quiet.open(&handle)? };
         let reader = if request.opens_red { reader } else { &quiet };
         let related =
@@ -144,15 +117,8 @@ async fn page(viewer: Viewer, uuid: &str, request: ObjectPageRequest) -> PageRes
             return Ok(None);
         }
         let page = person.page(SEARCH, details.as_ref().map_or(CLOSED, |details| &details.title));
-        render(&ObjectPage {
-            page,
-            uuid: id.hyphenated(),
-            as_parts: request.as_parts,
-            has_closed_red,
-            details,
-            related,
-        })
-        .map(Some)
+        let uuid = id.hyphenated();
+        render(&ObjectPage { page, uuid, as_parts: request.as_parts, has_closed_red, details, related }).map(Some)
     });
     let Some(response) = read.await? else {
         pad_latency(started).await;
@@ -173,7 +139,7 @@ impl ObjectPageDetails {
         viewer: &Viewer,
         reader: &Reader<'_>,
         shown: &AuthorisedView,
-        request: &ObjectPageRequest,
+        request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
         let handle = shown.handle();
@@ -194,16 +160,8 @@ impl ObjectPageDetails {
         let schema = units::schema(context, shown);
         let all = shown.view().units();
         let media_type = shown.view().share().media_type.as_str();
-        let (kind, what) = PresentationKind::of(media_type);
-        let content = PagedObjectContent::new(
-            viewer,
-            &request.exploited,
-            reader,
-            shown,
-            &request.fields,
-            request.as_parts,
-            request.opens_red,
-        )?;
+        let (kind, what) = Presentation::of(media_type);
+        let content = PagedObjectContent::new(viewer, reader, shown, request)?;
         let transferred = reader.transferred(shown)?;
         Ok(Self {
             title: units::heading(context, shown),

@@ -99,10 +99,8 @@ impl ObjectPageOutline {
             }
         }
         let of_kind = |kind: TopicKind| {
-            TopicNameList::new(
-                Some(kind),
-                topics.iter().filter(|topic| topic.kind == kind).map(|topic| topic.name.clone()),
-            )
+            let topics = topics.iter().filter(|topic| topic.kind == kind);
+            TopicNameList::new(Some(kind), topics.map(|topic| topic.name.clone()))
         };
         let names = TopicKind::ALL.into_iter().map(of_kind).chain([TopicNameList::new(None, tags.into_iter())]);
         let names = names.filter(|names| !names.shown.is_empty()).collect();
@@ -129,7 +127,7 @@ pub(super) fn field(unit: &Unit, key: &str) -> Option<String> {
     text(found?).filter(|text| !text.trim().is_empty()).map(String::from)
 }
 
-/// Excludes TLP tags: the page shows the effective TLP, which may be stricter than a tag.
+/// Whether the page lists this tag. TLP tags are left out: the page shows the effective TLP, which may be stricter than a tag.
 fn is_listed_tag(tag: &str) -> bool {
     tag.len() <= TAG_BYTES_MAX && !tag.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("tlp:"))
 }

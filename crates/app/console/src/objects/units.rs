@@ -86,16 +86,14 @@ fn limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
         Some(IdentifierRole::Unknown) => Some("may identify a person"),
         _ => None,
     };
+    let allowed = marking.releasable_to.as_ref().map(|to| list(to.iter().map(ToString::to_string).collect()));
     let excluded = marking.not_releasable_to.iter().map(ToString::to_string).collect::<Vec<_>>();
     let limits = [
         marking.exercise.then(|| "exercise".to_owned()),
         marking.tlp_is_default.then(|| "no TLP stated".to_owned()),
         (marking.pap != Pap::Amber).then(|| marking.pap.to_string()),
         role.map(str::to_owned),
-        marking
-            .releasable_to
-            .as_ref()
-            .map(|to| format!("only to {}", list(to.iter().map(ToString::to_string).collect()))),
+        allowed.map(|to| format!("only to {to}")),
         (!excluded.is_empty()).then(|| format!("not to {}", list(excluded))),
         marking.groups.as_ref().map(|groups| format!("only to {}", list(groups.iter().map(group).collect()))),
         marking.not_before.map(|time| format!("embargo until {}", utc(time))),
@@ -136,7 +134,7 @@ impl UnitRow {
         let Some(text) = text(field).filter(|text| !text.is_empty() && self.value.as_deref() != Some(text)) else {
             return;
         };
-        // Show a generalised value only if policy has removed the exact one.
+        // Show a generalised value, such as the network of an address, only if policy has removed the exact one.
         let is_replaced = field.coarser_of().is_some() && (self.value.is_some() || !self.texts.is_empty());
         if roles.has(FieldRoles::ATTACHMENT) {
             self.remarks.push("with an attachment".to_owned());

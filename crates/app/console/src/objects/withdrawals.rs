@@ -34,7 +34,7 @@ const CLASSES: [(&str, &str); 5] = [
     ("legal-order", "Legal order: recipients review it"),
 ];
 
-type WithdrawalRegisterState = State<Arc<WithdrawalRegister>>;
+type RegisterState = State<Arc<WithdrawalRegister>>;
 
 #[derive(Template)]
 #[template(path = "objects/withdrawals.html")]
@@ -84,7 +84,7 @@ pub(crate) fn routes(operations: &OperatorServices) -> Router {
 }
 
 /// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
-async fn start(State(register): WithdrawalRegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
+async fn start(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
     let person = viewer.clone();
     let draw = viewer.read(move |reader| {
         if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
@@ -102,15 +102,13 @@ async fn start(State(register): WithdrawalRegisterState, viewer: Viewer, mut for
         for object in list.own.iter().map(|one| &one.object).chain(list.received.iter().map(|one| &one.object)) {
             names.extend(name(&register, reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
         }
-        render_with(
-            form.status(),
-            &ListPage { page: person.page(navigation::WITHDRAWALS, "Withdrawals"), form, list, names },
-        )
+        let page = person.page(navigation::WITHDRAWALS, "Withdrawals");
+        render_with(form.status(), &ListPage { page, form, list, names })
     });
     draw.await
 }
 
-async fn withdraw(state: WithdrawalRegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+async fn withdraw(state: RegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     // `start` reports an invalid UUID.
     let object = uuid(&form.required("object")).ok();
@@ -129,7 +127,7 @@ async fn withdraw(state: WithdrawalRegisterState, viewer: Viewer, Form { fields:
 }
 
 async fn show(
-    State(register): WithdrawalRegisterState,
+    State(register): RegisterState,
     viewer: Viewer,
     Path(object): Path<String>,
     form: FormFields,
@@ -152,12 +150,8 @@ async fn show(
     draw.await
 }
 
-async fn destroy(
-    state: WithdrawalRegisterState,
-    viewer: Viewer,
-    path: Path<String>,
-    Form { fields: mut form, .. }: Form,
-) -> PageResult {
+async fn destroy(state: RegisterState, viewer: Viewer, path: Path<String>, form: Form) -> PageResult {
+    let mut form = form.fields;
     viewer.require_operator()?;
     let object = object_id(&path.0)?;
     let reason = form.optional("reason").is_some().then(|| form.reason());
@@ -175,14 +169,14 @@ async fn destroy(
     show(state, viewer, path, form).await
 }
 
-/// Hides the title of a withdrawn copy under legal hold, because such a copy still contains erased data.
+/// Looks up an object's title. A withdrawn copy under legal hold gets a placeholder, because its title may contain erased data.
 fn name(
     register: &WithdrawalRegister,
     reader: &Reader<'_>,
-    object: &ObjectUuid,
+    id: &ObjectUuid,
 ) -> Result<Option<TitledObject>, PageError> {
-    let Some(mut named) = TitledObject::new(reader, object)? else { return Ok(None) };
-    if named.handle.is_withdrawn && register.is_held(object)? {
+    let Some(mut named) = TitledObject::new(reader, id)? else { return Ok(None) };
+    if named.handle.is_withdrawn && register.is_held(id)? {
         named.title = "Object under legal hold".to_owned();
     }
     Ok(Some(named))

@@ -2,39 +2,46 @@
 
 use askama::Template;
 use axum::extract::State;
+use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_ui::{Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{ExternalConnectionStatus, OperatorServices};
+use crate::operations::{Operations, connection_remedy};
 
 #[derive(Template)]
 #[template(path = "operate/connections.html")]
 struct ConnectionsPage {
     page: Page,
-    connections: Vec<ExternalConnectionStatus>,
+    connections: Vec<TargetStatus>,
+    /// Needs TLP:RED clearance, because a backlog also counts objects that the viewer may not see.
+    shows_backlog: bool,
 }
 
-pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
     let mut connections = viewer.blocking(move || Ok(operations.monitor.connections())).await?;
-    if !viewer.account.cleared {
-        // Hide the backlog, because it also counts objects that the viewer may not see.
-        connections.iter_mut().for_each(|connection| connection.backlog = None);
-    }
     connections.sort_by_key(|connection| connection.error.is_none());
-    render(&ConnectionsPage { page: viewer.page(navigation::CONNECTIONS, "Connections"), connections })
+    let page = viewer.page(navigation::CONNECTIONS, "Connections");
+    render(&ConnectionsPage { page, connections, shows_backlog: viewer.account.cleared })
 }
 
-impl ExternalConnectionStatus {
-    fn state(&self) -> (StatusTone, &'static str) {
-        match (&self.error, self.last_success) {
+impl ConnectionsPage {
+    fn state(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
+        match (&target.error, target.last_success) {
             (Some(_), _) => (StatusTone::Bad, "Failing"),
             (None, Some(_)) => (StatusTone::Ok, "Working"),
             (None, None) => (StatusTone::Idle, "Not used yet"),
         }
     }
 
-    fn kind_name(&self) -> &str {
-        match self.kind.as_str() {
+    /// The type of system and the direction, such as `MISP, pull`.
+    fn description(&self, target: &TargetStatus) -> String {
+        let direction = match target.direction {
+            ConnectorDirection::Push => "push",
+            ConnectorDirection::Pull => "pull",
+            ConnectorDirection::Both => "pull and push",
+            ConnectorDirection::Off => "off",
+        };
+        let kind = match target.kind.as_str() {
             "misp" => "MISP",
             "feed" => "MISP feed",
             "taxii" => "TAXII",
@@ -47,6 +54,7 @@ impl ExternalConnectionStatus {
             "siem" => "SIEM",
             "timestamps" => "Time stamps",
             other => other,
-        }
+        };
+        format!("{kind}, {direction}")
     }
 }

@@ -7,7 +7,7 @@ use cresset_ui::text::{counted, country};
 use cresset_ui::{CountryShade, EuropeMap, Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{HubHealthLevel, MemberHubRow, OperatorServices};
+use crate::operations::{HealthLevel, MemberHubRow, Operations};
 
 #[derive(Template)]
 #[template(path = "operate/consortium.html")]
@@ -18,7 +18,7 @@ struct ConsortiumPage {
     members: Vec<MemberHubRow>,
 }
 
-pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
     let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
     // A country with several hubs gets the colour of the worst status.
     members.sort_by_key(|member| member.verdict);
@@ -37,7 +37,7 @@ pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Vie
     }
     members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), country(&member.country)));
     let roster = viewer.context().hub.membership().roster.clone();
-    let connected = members.iter().filter(|member| !member.is_local && member.verdict == HubHealthLevel::Ok).count();
+    let connected = members.iter().filter(|member| !member.is_local && member.verdict == HealthLevel::Ok).count();
     let others = counted(members.len().saturating_sub(1), "other hub");
     let lead =
         format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());

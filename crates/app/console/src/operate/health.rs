@@ -6,36 +6,36 @@ use cresset_ui::text::counted;
 use cresset_ui::{Page, PageResult, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{HealthCheckRow, HubHealthLevel, OperatorServices};
+use crate::operations::{HealthCheck, HealthLevel, Operations};
 
 #[derive(Template)]
 #[template(path = "operate/health.html")]
 struct HealthPage {
     page: Page,
-    verdict: HubHealthLevel,
+    verdict: HealthLevel,
     headline: String,
-    checks: Vec<HealthCheckRow>,
+    checks: Vec<HealthCheck>,
 }
 
-pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
     let mut checks = viewer.blocking(move || Ok(operations.monitor.health()?)).await?;
     checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
-    let verdict = checks.first().map_or(HubHealthLevel::Ok, |check| check.verdict);
+    let verdict = checks.first().map_or(HealthLevel::Ok, |check| check.verdict);
     let count = checks.iter().filter(|check| check.verdict == verdict).count();
     let headline = match verdict {
-        HubHealthLevel::Ok => "This hub is healthy".to_owned(),
-        HubHealthLevel::Warning => format!("This hub works, with {}", counted(count, "warning")),
-        HubHealthLevel::Fault => format!("This hub has {}", counted(count, "fault")),
+        HealthLevel::Ok => "This hub is healthy".to_owned(),
+        HealthLevel::Warning => format!("This hub works, with {}", counted(count, "warning")),
+        HealthLevel::Fault => format!("This hub has {}", counted(count, "fault")),
     };
     render(&HealthPage { page: viewer.page(navigation::HEALTH, "Health"), verdict, headline, checks })
 }
 
-impl HealthCheckRow {
+impl HealthCheck {
     fn state(&self) -> &'static str {
         match self.verdict {
-            HubHealthLevel::Ok => "OK",
-            HubHealthLevel::Warning => "Warning",
-            HubHealthLevel::Fault => "Fault",
+            HealthLevel::Ok => "OK",
+            HealthLevel::Warning => "Warning",
+            HealthLevel::Fault => "Fault",
         }
     }
 }

@@ -10,7 +10,7 @@ use cresset_ui::{
 };
 
 use crate::navigation;
-use crate::operations::{AccessEntry, Leaf, OperatorServices};
+use crate::operations::{AccessEntry, Leaf, Operations};
 
 const LEAVES: u64 = 25;
 const ACCESSES: u64 = 100;
@@ -39,11 +39,7 @@ struct AccessPage {
     older: Option<u64>,
 }
 
-pub(super) async fn show(
-    State(operations): State<OperatorServices>,
-    viewer: Viewer,
-    mut form: FormFields,
-) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
     let origin = form.optional("origin");
     let sought = form.optional("leaf");
     let before = form.text("before").parse().ok();
@@ -72,17 +68,13 @@ pub(super) async fn show(
     render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
 }
 
-pub(super) async fn proof(State(operations): State<OperatorServices>, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn proof(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
     let index: u64 = query.text("leaf").parse().map_err(|_| PageError::bad_request("Invalid leaf index."))?;
     let proof = viewer.blocking(move || Ok(operations.logs.proof(query.optional("origin").as_deref(), index)?)).await?;
     Ok(file_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
-pub(super) async fn accesses(
-    State(operations): State<OperatorServices>,
-    viewer: Viewer,
-    query: FormFields,
-) -> PageResult {
+pub(super) async fn accesses(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
     // The access log reveals reads of objects that other roles may not see.
     if viewer.role != Role::Auditor {
         return Err(PageError::forbidden("The access log is for auditors."));

@@ -11,7 +11,7 @@ use axum::Router;
 use axum::routing::get;
 use cresset_ui::StatusTone;
 
-use crate::operations::{HubHealthLevel, OperatorServices};
+use crate::operations::{HealthLevel, OperatorServices};
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
@@ -26,7 +26,7 @@ pub(crate) fn routes(operations: &OperatorServices) -> Router {
         .with_state(operations.clone())
 }
 
-impl HubHealthLevel {
+impl HealthLevel {
     fn tone(self) -> StatusTone {
         match self {
             Self::Ok => StatusTone::Ok,

@@ -6,7 +6,7 @@ use cresset_ui::text::country;
 use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with};
 
 use crate::navigation;
-use crate::operations::{OperatorServices, PolicyInForce, TlpReleasePreview};
+use crate::operations::{Operations, OperatorServices, PolicyInForce, TlpReleasePreview};
 
 #[derive(Template)]
 #[template(path = "operate/policy.html")]
@@ -18,11 +18,7 @@ struct PolicyPage {
     policy: PolicyInForce,
 }
 
-pub(super) async fn show(
-    State(operations): State<OperatorServices>,
-    viewer: Viewer,
-    mut form: FormFields,
-) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
     let hub = &viewer.context().hub;
     let page = viewer.page(navigation::POLICY, "Policy");
     let roster = hub.membership().roster.clone();

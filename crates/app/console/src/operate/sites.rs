@@ -6,7 +6,7 @@ use cresset_hub::benign::{DeclarationStatus, HubSites};
 use cresset_ui::{Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::OperatorServices;
+use crate::operations::Operations;
 
 #[derive(Template)]
 #[template(path = "operate/sites.html")]
@@ -15,7 +15,7 @@ struct SitesPage {
     hubs: Vec<HubSites>,
 }
 
-pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
     let hubs = viewer.blocking(move || Ok(operations.sites.list(None))).await?;
     render(&SitesPage { page: viewer.page(navigation::SITES, "Declared sites"), hubs })
 }

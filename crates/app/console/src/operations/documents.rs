@@ -14,7 +14,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use tokio::runtime::Handle;
 
-use super::waiting::PendingItemKind;
+use super::waiting::PendingKind;
 
 /// Placeholder for a TLP:RED title, which cannot be shown without logging the read.
 pub(super) const CLOSED_TITLE: &str = "Opens on request";
@@ -50,7 +50,7 @@ impl PendingDocumentReader {
     /// Creates a handle for an object of queue item `id`, which must be below 2^56.
     pub(super) fn object(
         &self,
-        (kind, id): (PendingItemKind, u64),
+        (kind, id): (PendingKind, u64),
         (uuid, version): (ObjectUuid, ObjectVersion),
         since: UnixSeconds,
         author: Option<u32>,
@@ -87,11 +87,8 @@ impl PendingDocumentReader {
         }
         let grant = load().and_then(|whole| reader.as_author(object.is_by(reader)).draft_grant(&object.handle, &whole));
         let title = open.map_or_else(|| CLOSED_TITLE.to_owned(), |line| line.title.clone());
-        Ok(grant.filter(|grant| grant.shows_all()).map(|grant| PendingObjectSummary {
-            title,
-            tlp: grant.strictest_tlp(),
-            is_whole: true,
-        }))
+        let tlp = grant.filter(|grant| grant.shows_all()).map(|grant| grant.strictest_tlp());
+        Ok(tlp.map(|tlp| PendingObjectSummary { title, tlp, is_whole: true }))
     }
 }
 

@@ -6,6 +6,7 @@ use cresset_control::status::StatusService;
 use cresset_control::status::types::{PeerConnectionState, PeerResponse, PeerStatus};
 use cresset_feeds::BlockLists;
 use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
+use cresset_gateway::TargetStatus;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};
@@ -16,7 +17,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_protocol::membership::snapshot::RosterValidity;
 
-use super::status::{ExternalConnectionStatus, HealthCheckRow, HubHealthLevel};
+use super::status::{HealthCheck, HealthLevel, connection_remedy};
 
 /// A daily backup may be late by a day.
 const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
@@ -24,146 +25,127 @@ const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
 const ROSTER_WARN_S: u64 = 30 * 86_400;
 
 pub(super) fn of_hub(
-    log: &LocalLog,
     lifecycle: &LifecycleService,
     disk: &StoreMaintenance,
     status: &StatusService,
-) -> Vec<HealthCheckRow> {
+) -> Vec<HealthCheck> {
+    let log = &lifecycle.log;
     let now = log.now();
     let mut checks = vec![signing(log), token(lifecycle), storage(disk), expiry(lifecycle, now), roster(log)];
     // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
     checks.extend((disk.database_dir().is_some() || disk.last_backup().is_some()).then(|| last_backup(log, disk)));
-    let notice = |fault: String| check("Notice", HubHealthLevel::Warning, fault, "run `cresset doctor` for details");
+    let notice = |fault: String| check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
     checks.extend(status.faults(now).into_iter().map(notice));
     checks
 }
 
-pub(super) fn of_peers(peers: &[PeerResponse]) -> HealthCheckRow {
+pub(super) fn of_peers(peers: &[PeerResponse]) -> HealthCheck {
     let active = || peers.iter().filter(|peer| peer.standing == PeerStatus::Active);
     let away: Vec<&str> =
         active().filter(|peer| peer.connection != PeerConnectionState::Connected).map(|peer| &*peer.domain).collect();
     let remedy = "`cresset peers` shows each connection; the Consortium page has the duty contacts";
     match away.len() {
-        0 => check("Other hubs", HubHealthLevel::Ok, "every active hub is connected", ""),
-        all if all == active().count() => {
-            check("Other hubs", HubHealthLevel::Fault, "no other hub is connected", remedy)
-        }
-        _ => check("Other hubs", HubHealthLevel::Warning, format!("not connected: {}", away.join(", ")), remedy),
+        0 => healthy("Other hubs", "every active hub is connected"),
+        all if all == active().count() => check("Other hubs", HealthLevel::Fault, "no other hub is connected", remedy),
+        _ => check("Other hubs", HealthLevel::Warning, format!("not connected: {}", away.join(", ")), remedy),
     }
 }
 
 /// Returns a warning if the connection is failing.
-pub(super) fn of_connection(connection: ExternalConnectionStatus) -> Option<HealthCheckRow> {
-    let finding = format!("`{}` ({}): {}", connection.name, connection.kind, connection.error?);
-    Some(check("Connection", HubHealthLevel::Warning, finding, &connection.remedy))
+pub(super) fn of_connection(target: TargetStatus) -> Option<HealthCheck> {
+    let finding = format!("`{}` ({}): {}", target.name, target.kind, target.error.as_ref()?.message);
+    Some(check("Connection", HealthLevel::Warning, finding, &connection_remedy(&target)))
 }
 
-pub(super) fn of_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheckRow>, ServiceError> {
-    let warning = |finding: &str, remedy: &str| check("Block lists", HubHealthLevel::Warning, finding, remedy);
+pub(super) fn of_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, ServiceError> {
+    let warning = |finding: &str, remedy: &str| check("Block lists", HealthLevel::Warning, finding, remedy);
     let growth = (!lists.waiting().is_empty())
         .then(|| warning("a source grew suddenly, and its new values wait for an operator", GROWTH_REMEDY));
     let pap = lists.pap_withholds_newest()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
     Ok(growth.into_iter().chain(pap).collect())
 }
 
-fn signing(log: &LocalLog) -> HealthCheckRow {
+fn signing(log: &LocalLog) -> HealthCheck {
+    let remedy = "publishes are queued until signing resumes; see `cresset status`";
     match status::signing(log) {
-        SigningStatus::Open => check("Signing", HubHealthLevel::Ok, "the log is open and signs what is published", ""),
-        SigningStatus::Stopped(state) => check(
-            "Signing",
-            HubHealthLevel::Fault,
-            state,
-            "publishes are queued until signing resumes; see `cresset status`",
-        ),
+        SigningStatus::Open => healthy("Signing", "the log is open and signs what is published"),
+        SigningStatus::Stopped(state) => check("Signing", HealthLevel::Fault, state, remedy),
     }
 }
 
-fn token(lifecycle: &LifecycleService) -> HealthCheckRow {
+fn token(lifecycle: &LifecycleService) -> HealthCheck {
     match (lifecycle.keys.trouble(), lifecycle.keys.pq_custody()) {
         (Some(trouble), _) => {
-            check("Token", HubHealthLevel::Fault, trouble, "`cresset doctor` tests the token and its PIN")
+            check("Token", HealthLevel::Fault, trouble, "`cresset doctor` tests the token and its PIN")
         }
-        (None, PqCustody::Token) => {
-            check("Token", HubHealthLevel::Ok, "the token responds, and holds the post-quantum keys", "")
-        }
-        (None, PqCustody::Software) => {
-            check("Token", HubHealthLevel::Ok, "the token responds; post-quantum keys are in software", "")
-        }
+        (None, PqCustody::Token) => healthy("Token", "the token responds, and holds the post-quantum keys"),
+        (None, PqCustody::Software) => healthy("Token", "the token responds; post-quantum keys are in software"),
     }
 }
 
-fn storage(disk: &StoreMaintenance) -> HealthCheckRow {
+fn storage(disk: &StoreMaintenance) -> HealthCheck {
     if let DiskState::Faulty(state) = disk.disk() {
-        return check("Disk", HubHealthLevel::Fault, state, "`cresset doctor` checks the disk and the data keys");
+        return check("Disk", HealthLevel::Fault, state, "`cresset doctor` checks the disk and the data keys");
     }
     let Some(directory) = disk.database_dir() else {
-        return check(
-            "Disk",
-            HubHealthLevel::Ok,
-            "PostgreSQL accepts writes; monitor free space and backups on its server",
-            "",
-        );
+        return healthy("Disk", "PostgreSQL accepts writes; monitor free space and backups on its server");
     };
     let free = match rustix::fs::statvfs(directory) {
         Ok(space) => space.f_bavail.saturating_mul(space.f_frsize),
         Err(error) => {
-            return check("Disk", HubHealthLevel::Warning, error.to_string(), "`cresset doctor` checks the disk");
+            return check("Disk", HealthLevel::Warning, error.to_string(), "`cresset doctor` checks the disk");
         }
     };
     let verdict = match free {
-        0..DISK_FAIL_BYTES => HubHealthLevel::Fault,
-        DISK_FAIL_BYTES..DISK_WARN_BYTES => HubHealthLevel::Warning,
-        _ => HubHealthLevel::Ok,
+        0..DISK_FAIL_BYTES => HealthLevel::Fault,
+        DISK_FAIL_BYTES..DISK_WARN_BYTES => HealthLevel::Warning,
+        _ => HealthLevel::Ok,
     };
-    check(
-        "Disk",
-        verdict,
-        format!("{} GiB free", free >> 30),
-        "free up disk space, or lower `relay_bytes` in `[storage]`",
-    )
+    let remedy = "free up disk space, or lower `relay_bytes` in `[storage]`";
+    check("Disk", verdict, format!("{} GiB free", free >> 30), remedy)
 }
 
-fn last_backup(log: &LocalLog, disk: &StoreMaintenance) -> HealthCheckRow {
+fn last_backup(log: &LocalLog, disk: &StoreMaintenance) -> HealthCheck {
     let remedy = "run `cresset backup DIRECTORY` daily";
     let Some(time) = disk.last_backup() else {
-        return check("Backup", HubHealthLevel::Warning, "no backup has been made", remedy);
+        return check("Backup", HealthLevel::Warning, "no backup has been made", remedy);
     };
     let age = log.now().0.saturating_sub(time);
-    let verdict = if age > BACKUP_AGE_MAX_S { HubHealthLevel::Warning } else { HubHealthLevel::Ok };
+    let verdict = if age > BACKUP_AGE_MAX_S { HealthLevel::Warning } else { HealthLevel::Ok };
     check("Backup", verdict, format!("the last backup is {} old", span(age)), remedy)
 }
 
-fn expiry(lifecycle: &LifecycleService, now: UnixSeconds) -> HealthCheckRow {
+fn expiry(lifecycle: &LifecycleService, now: UnixSeconds) -> HealthCheck {
     let expires = certificate::expires(lifecycle);
     let (verdict, finding) = match expires.0.saturating_sub(now.0) {
-        0 => (HubHealthLevel::Fault, "expired: connections to and from other hubs fail"),
-        1..WARN_SECONDS => (HubHealthLevel::Warning, "expires soon"),
-        _ => (HubHealthLevel::Ok, "valid"),
+        0 => (HealthLevel::Fault, "expired: connections to and from other hubs fail"),
+        1..WARN_SECONDS => (HealthLevel::Warning, "expires soon"),
+        _ => (HealthLevel::Ok, "valid"),
     };
     let remedy = "run `cresset renew --certificate-only`, then `cresset enrol finish` with the file from the officers";
-    HealthCheckRow { expires: Some(expires), ..check("Certificate", verdict, finding, remedy) }
+    HealthCheck { expires: Some(expires), ..check("Certificate", verdict, finding, remedy) }
 }
 
-fn roster(log: &LocalLog) -> HealthCheckRow {
+fn roster(log: &LocalLog) -> HealthCheck {
     let roster = log.membership.snapshot().roster.clone();
     let now = log.now();
     let expires = roster.body().expires;
     let (verdict, state) = match roster.validity(now) {
-        RosterValidity::Current if expires.0.saturating_sub(now.0) >= ROSTER_WARN_S => {
-            (HubHealthLevel::Ok, "is in force")
-        }
-        RosterValidity::Current => (HubHealthLevel::Warning, "expires soon"),
-        RosterValidity::Grace => (HubHealthLevel::Warning, "has expired, and is within its grace period"),
-        RosterValidity::Expired => (HubHealthLevel::Fault, "has expired"),
+        RosterValidity::Current if expires.0.saturating_sub(now.0) >= ROSTER_WARN_S => (HealthLevel::Ok, "is in force"),
+        RosterValidity::Current => (HealthLevel::Warning, "expires soon"),
+        RosterValidity::Grace => (HealthLevel::Warning, "has expired, and is within its grace period"),
+        RosterValidity::Expired => (HealthLevel::Fault, "has expired"),
     };
     let remedy = "ask the officers for the next version, then `cresset roster import FILE`";
-    HealthCheckRow {
-        expires: Some(expires),
-        ..check("Roster", verdict, format!("version {} {state}", roster.version()), remedy)
-    }
+    let finding = format!("version {} {state}", roster.version());
+    HealthCheck { expires: Some(expires), ..check("Roster", verdict, finding, remedy) }
 }
 
-fn check(name: &str, verdict: HubHealthLevel, finding: impl Into<String>, remedy: &str) -> HealthCheckRow {
-    let remedy = (verdict != HubHealthLevel::Ok).then(|| remedy.to_owned());
-    HealthCheckRow { name: name.to_owned(), verdict, finding: finding.into(), remedy, expires: None }
+fn healthy(name: &str, finding: &str) -> HealthCheck {
+    check(name, HealthLevel::Ok, finding, "")
+}
+
+fn check(name: &str, verdict: HealthLevel, finding: impl Into<String>, remedy: &str) -> HealthCheck {
+    let remedy = (verdict != HealthLevel::Ok).then(|| remedy.to_owned());
+    HealthCheck { name: name.to_owned(), verdict, finding: finding.into(), remedy, expires: None }
 }

@@ -100,13 +100,8 @@ impl LogReader {
         let entries = rows.into_iter().rev().filter(|(number, _)| *number < end).filter_map(|(number, record)| {
             let record = record?;
             let object = record.object_digest();
-            Some(AccessEntry {
-                number,
-                at: UnixSeconds(record.at),
-                account: record.account,
-                action: record.action,
-                object,
-            })
+            let at = UnixSeconds(record.at);
+            Some(AccessEntry { number, at, account: record.account, action: record.action, object })
         });
         let has_earlier = self.access.records(0, 1)?.first().is_some_and(|(first, _)| *first < start);
         Ok((entries.collect(), has_earlier.then_some(start)))

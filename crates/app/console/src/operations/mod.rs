@@ -19,6 +19,7 @@ mod withdrawal;
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use cresset_control::ControlServices;
 use cresset_control::sites::DeclaredSites;
 use cresset_feeds::BlockLists;
@@ -41,12 +42,10 @@ pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
 pub(crate) use self::queue::DecisionQueues;
 pub(crate) use self::release::{
-    ConsoleReleaseOptions, HubPlan, PlannedObject, ReleaseDocumentSource, ReleasePlanView, UnitGroupDecision,
+    DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, UnitGroupDecision,
 };
-pub(crate) use self::status::{ExternalConnectionStatus, HealthCheckRow, HubHealthLevel, MemberHubRow};
-pub(crate) use self::waiting::{
-    OpenQuestionKind, PendingItemDecision, PendingItemDetails, PendingItemKind, PendingItemSummary,
-};
+pub(crate) use self::status::{HealthCheck, HealthLevel, MemberHubRow, connection_remedy};
+pub(crate) use self::waiting::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.
@@ -60,6 +59,9 @@ pub struct OperatorServices {
     pub(crate) logs: Arc<LogReader>,
     pub(crate) sites: DeclaredSites,
 }
+
+/// Extracts the services in a page handler.
+pub(crate) type Operations = State<OperatorServices>;
 
 impl OperatorServices {
     /// Creates the services for a running hub.
@@ -123,7 +125,7 @@ impl OperatorServices {
 
 impl ReportPlanner for OperatorServices {
     fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError> {
-        let source = ReleaseDocumentSource::Derived { document, inputs: report.inputs };
-        Ok(PendingItemKind::Plan.path(self.releases.prepare(reader, source, ConsoleReleaseOptions::default())?))
+        let source = DocumentSource::Derived { document, inputs: report.inputs };
+        Ok(PendingKind::Plan.path(self.releases.prepare(reader, source, ReleaseOptions::default())?))
     }
 }

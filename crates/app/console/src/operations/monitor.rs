@@ -7,7 +7,7 @@ use cresset_control::disk::StoreMaintenance;
 use cresset_control::status::StatusService;
 use cresset_control::status::types::{PeerConnectionState, PeerResponse, PeerStatus};
 use cresset_feeds::BlockLists;
-use cresset_gateway::{ConnectorDirection, TargetStatus};
+use cresset_gateway::TargetStatus;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
@@ -16,7 +16,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use super::documents::block_on;
 use super::health;
-use super::status::{ExternalConnectionStatus, HealthCheckRow, HubHealthLevel, MemberHubRow};
+use super::status::{HealthCheck, HealthLevel, MemberHubRow};
 
 /// Reports locally known status, without network requests.
 pub(crate) struct NodeMonitor {
@@ -29,8 +29,8 @@ pub(crate) struct NodeMonitor {
 }
 
 impl NodeMonitor {
-    pub(crate) fn health(&self) -> Result<Vec<HealthCheckRow>, ServiceError> {
-        let mut checks = health::of_hub(&self.log, &self.lifecycle, &self.disk, &self.status);
+    pub(crate) fn health(&self) -> Result<Vec<HealthCheck>, ServiceError> {
+        let mut checks = health::of_hub(&self.lifecycle, &self.disk, &self.status);
         checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
         checks.extend(health::of_block_lists(&self.block_lists)?);
         checks.extend(self.connections().into_iter().filter_map(health::of_connection));
@@ -47,7 +47,7 @@ impl NodeMonitor {
         let own_head = logs.head(&self.log.id)?;
         let members = snapshot.roster.hubs().iter().map(|hub| {
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
-            let (verdict, status) = peer.map_or((HubHealthLevel::Ok, "this hub"), status_of);
+            let (verdict, status) = peer.map_or((HealthLevel::Ok, "this hub"), status_of);
             let confirmation = observations.iter().find(|(by, seen)| *by == hub.id && seen.confirmed_by.is_some());
             let contacts = cards.iter().filter(|card| card.domain == hub.domain).flat_map(|card| &card.contacts);
             MemberHubRow {
@@ -70,41 +70,19 @@ impl NodeMonitor {
         Ok(members)
     }
 
-    pub(crate) fn connections(&self) -> Vec<ExternalConnectionStatus> {
-        self.status.targets.all().into_iter().map(connection).collect()
+    pub(crate) fn connections(&self) -> Vec<TargetStatus> {
+        self.status.targets.all()
     }
 }
 
-fn status_of(peer: &PeerResponse) -> (HubHealthLevel, &str) {
+fn status_of(peer: &PeerResponse) -> (HealthLevel, &str) {
     match (peer.standing, peer.connection, peer.log) {
-        (_, _, Some(MirroredLogStatus::Frozen(_))) => (HubHealthLevel::Fault, "log forked"),
+        (_, _, Some(MirroredLogStatus::Frozen(_))) => (HealthLevel::Fault, "log forked"),
         (PeerStatus::Active, PeerConnectionState::Connected, Some(MirroredLogStatus::Stale)) => {
-            (HubHealthLevel::Warning, "log is stale")
+            (HealthLevel::Warning, "log is stale")
         }
-        (PeerStatus::Active, PeerConnectionState::Connected, _) => (HubHealthLevel::Ok, "connected"),
-        (PeerStatus::Active, session, _) => (HubHealthLevel::Warning, session.name()),
-        (status, ..) => (HubHealthLevel::Fault, status.name()),
+        (PeerStatus::Active, PeerConnectionState::Connected, _) => (HealthLevel::Ok, "connected"),
+        (PeerStatus::Active, session, _) => (HealthLevel::Warning, session.name()),
+        (status, ..) => (HealthLevel::Fault, status.name()),
     }
-}
-
-fn connection(target: TargetStatus) -> ExternalConnectionStatus {
-    let TargetStatus { kind, name, direction, backlog, last_success, error, .. } = target;
-    let direction = match direction {
-        ConnectorDirection::Push => "push",
-        ConnectorDirection::Pull => "pull",
-        ConnectorDirection::Both => "pull and push",
-        ConnectorDirection::Off => "off",
-    };
-    let (error, hint) = error.map_or((None, None), |problem| (Some(problem.message), problem.hint));
-    let remedy = hint.unwrap_or_else(|| match kind.as_str() {
-        "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
-        "transfer_in" | "transfer_out" => "`cresset transfer status` has the details".to_owned(),
-        "taxii" => format!("`cresset taxii poll {name}` tries again"),
-        _ => format!(
-            "check the server, and its `{kind}` section with `cresset config check`; the hub retries and loses nothing"
-        ),
-    });
-    let backlog = Some(backlog);
-    let last_success = last_success.map(UnixSeconds);
-    ExternalConnectionStatus { kind, name, direction, last_success, backlog, error, remedy }
 }

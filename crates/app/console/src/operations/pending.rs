@@ -12,7 +12,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::view::VerifiedView;
 use parking_lot::Mutex;
 
-use super::release::ConsoleReleaseOptions;
+use super::release::ReleaseOptions;
 
 /// Lifetime of a plan: one work shift, which leaves time to find a second approver.
 const LIFE_S: u64 = 8 * 3_600;
@@ -31,8 +31,8 @@ pub(crate) struct PendingPlan {
     pub(crate) file: Vec<u8>,
     /// The user number of the plan's creator.
     pub(crate) maker: u32,
-    pub(crate) input: PlanDocumentInput,
-    pub(crate) terms: ConsoleReleaseOptions,
+    pub(crate) input: PlanInput,
+    pub(crate) terms: ReleaseOptions,
     /// Each planned object, the reason if it is withheld entirely, and its warnings.
     pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
     /// For each entry of `objects`, the stored objects that it changes.
@@ -40,8 +40,8 @@ pub(crate) struct PendingPlan {
 }
 
 #[derive(Clone)]
-pub(crate) struct PlanDocumentInput {
-    pub(crate) origin: PlanDocumentOrigin,
+pub(crate) struct PlanInput {
+    pub(crate) origin: PlanOrigin,
     pub(crate) document: Vec<u8>,
     /// Its media type, and the options that the console does not offer.
     pub(crate) query: PublishQuery,
@@ -54,11 +54,17 @@ pub(crate) struct PlanDocumentInput {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PlanDocumentOrigin {
+pub(crate) enum PlanOrigin {
     /// Uploaded by the user with this number.
     Upload(u32),
     Review(u64),
     Contribution(u64),
+}
+
+impl PlanInput {
+    pub(crate) fn new(origin: PlanOrigin, document: Vec<u8>, query: PublishQuery) -> Self {
+        Self { origin, document, query, may_widen: false, notes: Vec::new(), layout: None }
+    }
 }
 
 impl PendingPlan {

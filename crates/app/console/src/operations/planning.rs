@@ -20,14 +20,12 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use data_encoding::BASE64;
 
 use super::documents::{PendingDocumentReader, absent, block_on, caller, user, user_name, user_number};
-use super::pending::{PendingPlan, PlanDocumentInput, PlanDocumentOrigin};
+use super::pending::{PendingPlan, PlanInput, PlanOrigin};
 use super::plans::PlanIndex;
 use super::policy::outcomes;
 use super::queue::DecisionQueues;
-use super::release::{
-    ConsoleReleaseOptions, HubPlan, PlanSignOff, PlannedObject, ReleaseDocumentSource, ReleasePlanView,
-};
-use super::waiting::PendingItemKind;
+use super::release::{DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView};
+use super::waiting::PendingKind;
 
 /// Maximum number of objects in a plan, which a person has to review.
 const OBJECTS_MAX: usize = 1_000;
@@ -47,10 +45,10 @@ impl ConsoleReleasePlanner {
     pub(crate) fn prepare(
         &self,
         reader: &Reader<'_>,
-        source: ReleaseDocumentSource,
-        terms: ConsoleReleaseOptions,
+        source: DocumentSource,
+        terms: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
-        let replaced = if let ReleaseDocumentSource::Plan(id) = source { Some(id) } else { None };
+        let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
         let plan = self.dry_run(user(reader), self.input(reader, source)?, terms)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summary(reader, &plan)?.is_none() {
@@ -67,8 +65,8 @@ impl ConsoleReleasePlanner {
 
     /// Whether the reader has supplied the document of a plan.
     pub(crate) fn is_author(&self, reader: &Reader<'_>, id: u64) -> bool {
-        let is_own = |origin: &PlanDocumentOrigin| matches!(origin, PlanDocumentOrigin::Upload(author) if *author == user(reader));
-        self.plans.pending.all().iter().any(|plan| plan.id == id && is_own(&plan.input.origin))
+        let own = PlanOrigin::Upload(user(reader));
+        self.plans.pending.all().iter().any(|plan| plan.id == id && plan.input.origin == own)
     }
 
     pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
@@ -96,7 +94,7 @@ impl ConsoleReleasePlanner {
             digest: state.digest,
             made: act(plan.maker, plan.plan.made),
             terms: plan.terms.clone(),
-            is_contribution: matches!(plan.input.origin, PlanDocumentOrigin::Contribution(_)),
+            is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
             expires: plan.expires(),
             second_person,
             is_author_only,
@@ -116,7 +114,7 @@ impl ConsoleReleasePlanner {
         digest: &str,
     ) -> Result<(), ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
-        if plan.maker == user(reader) || plan.input.origin == PlanDocumentOrigin::Upload(user(reader)) {
+        if plan.maker == user(reader) || plan.input.origin == PlanOrigin::Upload(user(reader)) {
             return Err(ServiceError::usage("you cannot approve your own plan")
                 .hint("a second person signs in and approves it"));
         }
@@ -152,47 +150,29 @@ impl ConsoleReleasePlanner {
             && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
-    fn input(&self, reader: &Reader<'_>, source: ReleaseDocumentSource) -> Result<PlanDocumentInput, ServiceError> {
+    fn input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
+        let upload = PlanOrigin::Upload(user(reader));
         match source {
-            ReleaseDocumentSource::File { content, title, encoding, columns, is_unchanged, not_inspected, seen } => {
-                let format = (is_unchanged || not_inspected).then(|| "file".to_owned());
-                let mut query =
-                    PublishQuery { format, title, encoding, columns, not_inspected, ..PublishQuery::default() };
-                query.seen = seen;
+            DocumentSource::File(content, mut query) => {
                 // The plan page asks for confirmation, so the import need not hold the list for review.
                 let asks = self.documents.publisher.unread_text == Some(UnreadTextAction::Ask);
                 query.unread_text = asks.then_some(UnreadTextAction::Warn);
                 let (document, notes, layout) =
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
-                Ok(PlanDocumentInput {
-                    origin: PlanDocumentOrigin::Upload(user(reader)),
-                    document,
-                    query,
-                    may_widen: true,
-                    notes,
-                    layout,
-                })
+                Ok(PlanInput { origin: upload, document, query: *query, may_widen: true, notes, layout })
             }
-            ReleaseDocumentSource::Derived { document, inputs } => {
+            DocumentSource::Derived { document, inputs } => {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
-                let origin = PlanDocumentOrigin::Upload(user(reader));
-                Ok(PlanDocumentInput { origin, document, query, may_widen: false, notes: Vec::new(), layout: None })
+                Ok(PlanInput::new(upload, document, query))
             }
-            ReleaseDocumentSource::Review { id, role, signs } => self.review_input(reader, id, role, signs),
-            ReleaseDocumentSource::Contribution(id) => {
-                self.queues.summary(reader, PendingItemKind::Contribution, id)?.ok_or_else(absent)?;
+            DocumentSource::Review { id, role, signs } => self.review_input(reader, id, role, signs),
+            DocumentSource::Contribution(id) => {
+                self.queues.summary(reader, PendingKind::Contribution, id)?.ok_or_else(absent)?;
                 let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
                 let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
-                Ok(PlanDocumentInput {
-                    origin: PlanDocumentOrigin::Contribution(id),
-                    document,
-                    query,
-                    may_widen: false,
-                    notes: Vec::new(),
-                    layout: None,
-                })
+                Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
             }
-            ReleaseDocumentSource::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
+            DocumentSource::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
         }
     }
 
@@ -203,12 +183,12 @@ impl ConsoleReleasePlanner {
         id: u64,
         role: Option<String>,
         signs: Option<String>,
-    ) -> Result<PlanDocumentInput, ServiceError> {
-        self.queues.summary(reader, PendingItemKind::Review, id)?.ok_or_else(absent)?;
+    ) -> Result<PlanInput, ServiceError> {
+        self.queues.summary(reader, PendingKind::Review, id)?.ok_or_else(absent)?;
         let reviews = &self.queues.reviews;
         let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
         let (document, notes) = if role.is_some() || signs.is_some() {
-            // Apply one answer at a time: signs of restriction first, and identifier roles in a later step.
+            // A request takes only one answer. If the operator gave both, the role is asked for again later.
             let role = role.filter(|_| signs.is_none());
             let false_alarm = signs.as_deref() == Some("false-alarm");
             let reason = REASON.to_owned();
@@ -231,26 +211,15 @@ impl ConsoleReleasePlanner {
             derived_from: case.order.derived_from.as_deref().cloned(),
             ..PublishQuery::default()
         };
-        Ok(PlanDocumentInput {
-            origin: PlanDocumentOrigin::Review(id),
-            document,
-            query,
-            may_widen: case.asks_distribution(),
-            notes,
-            layout: None,
-        })
+        let may_widen = case.asks_distribution();
+        Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None })
     }
 
-    fn dry_run(
-        &self,
-        maker: u32,
-        input: PlanDocumentInput,
-        terms: ConsoleReleaseOptions,
-    ) -> Result<PendingPlan, ServiceError> {
+    fn dry_run(&self, maker: u32, input: PlanInput, terms: ReleaseOptions) -> Result<PendingPlan, ServiceError> {
         if terms.widens_distribution && !input.may_widen {
             return Err(ServiceError::usage("only the author of this event can change its distribution"));
         }
-        if terms.label.is_some() && matches!(input.origin, PlanDocumentOrigin::Contribution(_)) {
+        if terms.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
             return Err(ServiceError::usage("a contribution is released with its author's label"));
         }
         let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
@@ -286,16 +255,8 @@ impl ConsoleReleasePlanner {
             (view, object.not_released.map(|why| why.reason), warnings)
         });
         let objects = objects.collect();
-        Ok(PendingPlan {
-            id: u64::from_be_bytes([0, 0, a, b, c, d, e, f]),
-            plan,
-            file,
-            maker,
-            input,
-            terms,
-            objects,
-            affected,
-        })
+        let id = u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
+        Ok(PendingPlan { id, plan, file, maker, input, terms, objects, affected })
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
@@ -337,7 +298,7 @@ impl ConsoleReleasePlanner {
                 ServiceError::usage("the confirmed digest does not match this plan").hint("read the plan again")
             );
         }
-        if let PlanDocumentOrigin::Review(case) = plan.input.origin {
+        if let PlanOrigin::Review(case) = plan.input.origin {
             let closed =
                 |_| ServiceError::usage("the plan's review case was closed meanwhile").hint("discard the plan");
             self.queues.reviews.find_case(case).map_err(closed)?;
@@ -346,7 +307,7 @@ impl ConsoleReleasePlanner {
     }
 
     fn execute(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
-        if let PlanDocumentOrigin::Contribution(id) = plan.input.origin {
+        if let PlanOrigin::Contribution(id) = plan.input.origin {
             return block_on(self.queues.submissions.publish_planned(caller(reader), id, plan.file.clone()));
         }
         let (PlanQuery { plan_bytes, .. }, body) = request(plan);

@@ -8,8 +8,8 @@ use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::documents::{PendingDocumentReader, UnpublishedObject, user_name};
-use super::pending::{PendingPlan, PendingPlans, PlanDocumentOrigin};
-use super::waiting::{PendingItemKind, PendingItemSummary};
+use super::pending::{PendingPlan, PendingPlans, PlanOrigin};
+use super::waiting::{PendingKind, PendingSummary};
 
 #[derive(Clone)]
 pub(super) struct PlanIndex {
@@ -44,7 +44,7 @@ impl PlanIndex {
         &self,
         reader: &Reader<'_>,
         plan: &PendingPlan,
-    ) -> Result<Option<PendingItemSummary>, ServiceError> {
+    ) -> Result<Option<PendingSummary>, ServiceError> {
         let mut lines = Vec::new();
         for (view, ..) in &plan.objects {
             let load = || Some(view.clone());
@@ -60,8 +60,8 @@ impl PlanIndex {
             (true, false) => "approved, and not released yet",
             (false, _) => "not released yet",
         };
-        Ok(Some(PendingItemSummary {
-            kind: PendingItemKind::Plan,
+        Ok(Some(PendingSummary {
+            kind: PendingKind::Plan,
             id: plan.id,
             title: first.title.clone(),
             tlp,
@@ -74,10 +74,10 @@ impl PlanIndex {
 
     pub(super) fn object(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {
         let author = match plan.input.origin {
-            PlanDocumentOrigin::Upload(user) => Some(user),
-            PlanDocumentOrigin::Review(_) | PlanDocumentOrigin::Contribution(_) => None,
+            PlanOrigin::Upload(user) => Some(user),
+            PlanOrigin::Review(_) | PlanOrigin::Contribution(_) => None,
         };
         let object = (view.share().uuid, view.share().version);
-        self.documents.object((PendingItemKind::Plan, plan.id), object, plan.plan.made, author)
+        self.documents.object((PendingKind::Plan, plan.id), object, plan.plan.made, author)
     }
 }

@@ -101,17 +101,11 @@ impl PolicyReader {
 pub(super) fn outcomes(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<UnitGroupDecision> {
     let change =
         |duty: &Obligation| if *duty == Obligation::SecondPerson { "needs a second person" } else { duty.done() };
-    let explained = explain(engine, table, recipient).into_iter();
-    explained
-        .map(|one| UnitGroupDecision {
-            is_released: one.outcome == cresset_policy::Outcome::Permit,
-            rule: one
-                .reasons
-                .into_iter()
-                .map(|reason| reason.rule)
-                .min_by_key(|rule| engine.obligation(&rule.id).is_some()),
-            changes: one.obligations.iter().map(change).collect(),
-            units: one.units,
-        })
-        .collect()
+    let decisions = explain(engine, table, recipient).into_iter().map(|one| UnitGroupDecision {
+        is_released: one.outcome == cresset_policy::Outcome::Permit,
+        rule: one.reasons.into_iter().map(|it| it.rule).min_by_key(|rule| engine.obligation(&rule.id).is_some()),
+        changes: one.obligations.iter().map(change).collect(),
+        units: one.units,
+    });
+    decisions.collect()
 }

@@ -20,8 +20,8 @@ use cresset_provenance::queues::QueueNumber;
 use super::documents::{CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, absent, caller, user_name};
 use super::pending::PendingPlan;
 use super::plans::PlanIndex;
-use super::release::ConsoleReleaseOptions;
-use super::waiting::{OpenQuestionKind, PendingItemDecision, PendingItemDetails, PendingItemKind, PendingItemSummary};
+use super::release::ReleaseOptions;
+use super::waiting::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 
 /// The hub's decision queues. A releasable document is visible only to people who may see all of it.
 pub(crate) struct DecisionQueues {
@@ -33,15 +33,15 @@ pub(crate) struct DecisionQueues {
 }
 
 /// A queue item before the viewer's policy is applied.
-struct DecisionQueueItem {
-    kind: PendingItemKind,
+struct QueueItem {
+    kind: PendingKind,
     id: u64,
     since: UnixSeconds,
     due: Option<UnixSeconds>,
-    entry: DecisionQueuePayload,
+    entry: QueuePayload,
 }
 
-enum DecisionQueuePayload {
+enum QueuePayload {
     Received(ReceivedCase),
     Review(LocalReviewCase),
     Contribution(ContributionSummary),
@@ -51,8 +51,8 @@ enum DecisionQueuePayload {
 
 impl DecisionQueues {
     /// Returns the first `limit` visible items by deadline, then those without one, oldest first. Never reads TLP:RED.
-    pub(crate) fn waiting(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<PendingItemSummary>, ServiceError> {
-        let mut items = self.items(&PendingItemKind::ALL)?;
+    pub(crate) fn waiting(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<PendingSummary>, ServiceError> {
+        let mut items = self.items(&PendingKind::ALL)?;
         items.sort_by_key(|item| (item.due.is_none(), item.due, item.since));
         let items = items.iter().take_while(|_| !reader.is_cancelled());
         items.filter_map(|item| self.line(reader, item).transpose()).take(limit).collect()
@@ -62,9 +62,9 @@ impl DecisionQueues {
     pub(crate) fn summary(
         &self,
         reader: &Reader<'_>,
-        kind: PendingItemKind,
+        kind: PendingKind,
         id: u64,
-    ) -> Result<Option<PendingItemSummary>, ServiceError> {
+    ) -> Result<Option<PendingSummary>, ServiceError> {
         self.item(kind, id)?.map_or(Ok(None), |item| self.line(reader, &item))
     }
 
@@ -72,24 +72,24 @@ impl DecisionQueues {
     pub(crate) fn case(
         &self,
         reader: &Reader<'_>,
-        kind: PendingItemKind,
+        kind: PendingKind,
         id: u64,
-    ) -> Result<Option<PendingItemDetails>, ServiceError> {
+    ) -> Result<Option<PendingDetails>, ServiceError> {
         let Some(item) = self.item(kind, id)? else { return Ok(None) };
         let Some(summary) = self.line(reader, &item)? else { return Ok(None) };
         let view = match (&item.entry, self.object(&item).zip(self.load(&item))) {
-            (DecisionQueuePayload::Received(case), _) => {
+            (QueuePayload::Received(case), _) => {
                 self.reviews.handle(case)?.map_or(Ok(None), |handle| reader.open(&handle))?
             }
             (_, Some((object, whole))) => object.open(reader, whole)?,
             (_, None) => None,
         };
         let (questions, terms) = match &item.entry {
-            DecisionQueuePayload::Review(case) => (self.questions(id, case)?, self.terms(case)),
+            QueuePayload::Review(case) => (self.questions(id, case)?, self.terms(case)),
             _ => Default::default(),
         };
         let (replaces, is_taken) = match &item.entry {
-            DecisionQueuePayload::Contribution(_) => {
+            QueuePayload::Contribution(_) => {
                 let replaces = self.submissions.replaced(&self.documents.accounts, id)?;
                 let is_taken = replaces.iter().any(|replaced| replaced.foreign);
                 (replaces.into_iter().map(|replaced| replaced.id).collect(), is_taken)
@@ -97,132 +97,115 @@ impl DecisionQueues {
             _ => Default::default(),
         };
         let obstacle = match &item.entry {
-            DecisionQueuePayload::Received(case) => case.reason.remedy().map(str::to_owned),
-            DecisionQueuePayload::Contribution(one) => (one.taken || is_taken)
+            QueuePayload::Received(case) => case.reason.remedy().map(str::to_owned),
+            QueuePayload::Contribution(one) => (one.taken || is_taken)
                 .then(|| "somebody else publishes an object with its UUID, or with one of its STIX ids".to_owned()),
-            DecisionQueuePayload::Hold(held) => held.refused.clone(),
-            DecisionQueuePayload::Review(_) | DecisionQueuePayload::Plan(_) => None,
+            QueuePayload::Hold(held) => held.refused.clone(),
+            QueuePayload::Review(_) | QueuePayload::Plan(_) => None,
         };
-        Ok(view.map(|view| PendingItemDetails { summary, view, questions, terms, obstacle, replaces }))
+        Ok(view.map(|view| PendingDetails { summary, view, questions, terms, obstacle, replaces }))
     }
 
     /// Carries out a decision, and records it with the reason.
     pub(crate) fn decide(
         &self,
         reader: &Reader<'_>,
-        kind: PendingItemKind,
+        kind: PendingKind,
         id: u64,
-        decision: PendingItemDecision,
+        decision: QueueDecision,
         reason: &str,
     ) -> Result<(), ServiceError> {
         self.summary(reader, kind, id)?.ok_or_else(absent)?;
         let caller = caller(reader);
         let reason = reason.to_owned();
         match (kind, decision) {
-            (PendingItemKind::Received, PendingItemDecision::Admit) => {
+            (PendingKind::Received, QueueDecision::Admit) => {
                 self.reviews.decide_case(caller, ReviewDecisionRequest::Release { id, reason }).map(drop)
             }
-            (_, PendingItemDecision::Admit) => Err(ServiceError::usage("only another hub's object can be admitted")),
-            (PendingItemKind::Received | PendingItemKind::Review, PendingItemDecision::Reject) => {
+            (_, QueueDecision::Admit) => Err(ServiceError::usage("only another hub's object can be admitted")),
+            (PendingKind::Received | PendingKind::Review, QueueDecision::Reject) => {
                 self.reviews.decide_case(caller, ReviewDecisionRequest::Drop { id, reason }).map(drop)
             }
-            (PendingItemKind::Contribution, PendingItemDecision::Reject) => {
+            (PendingKind::Contribution, QueueDecision::Reject) => {
                 let request = RefuseContribution { id, reason };
                 self.submissions.refuse_contribution(&self.documents.accounts, caller, request).map(drop)
             }
-            (PendingItemKind::Plan, PendingItemDecision::Reject) => {
+            (PendingKind::Plan, QueueDecision::Reject) => {
                 self.plans.pending.remove(id).then_some(()).ok_or_else(absent)
             }
-            (PendingItemKind::Hold, PendingItemDecision::Reject) => {
+            (PendingKind::Hold, QueueDecision::Reject) => {
                 self.holds.undo(caller, CancelPublishRequest { id, reason }).map(drop)
             }
         }
     }
 
-    fn items(&self, kinds: &[PendingItemKind]) -> Result<Vec<DecisionQueueItem>, ServiceError> {
+    fn items(&self, kinds: &[PendingKind]) -> Result<Vec<QueueItem>, ServiceError> {
         let publisher = &self.documents.publisher;
         let mut items = Vec::new();
-        let mut add = |kind, id, since, due, entry| items.push(DecisionQueueItem { kind, id, since, due, entry });
-        if kinds.contains(&PendingItemKind::Received) || kinds.contains(&PendingItemKind::Review) {
+        let mut add = |kind, id, since, due, entry| items.push(QueueItem { kind, id, since, due, entry });
+        if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
             for (number, case) in review::cases(&publisher.review)? {
                 let since = case.since();
                 let due = Some(review::due(&publisher.review, &case));
-                match case {
-                    review::ReviewQueueCase::Received(it) => {
-                        add(PendingItemKind::Received, number.0, since, due, DecisionQueuePayload::Received(it))
-                    }
-                    review::ReviewQueueCase::Own(it) => {
-                        add(PendingItemKind::Review, number.0, since, due, DecisionQueuePayload::Review(it))
-                    }
-                }
+                let (kind, entry) = match case {
+                    review::ReviewQueueCase::Received(it) => (PendingKind::Received, QueuePayload::Received(it)),
+                    review::ReviewQueueCase::Own(it) => (PendingKind::Review, QueuePayload::Review(it)),
+                };
+                add(kind, number.0, since, due, entry);
             }
         }
-        if kinds.contains(&PendingItemKind::Contribution) {
+        if kinds.contains(&PendingKind::Contribution) {
             for one in self.submissions.contributions(&self.documents.accounts)?.contributions {
-                add(
-                    PendingItemKind::Contribution,
-                    one.id,
-                    UnixSeconds(one.since),
-                    None,
-                    DecisionQueuePayload::Contribution(one),
-                );
+                add(PendingKind::Contribution, one.id, UnixSeconds(one.since), None, QueuePayload::Contribution(one));
             }
         }
-        if kinds.contains(&PendingItemKind::Plan) {
+        if kinds.contains(&PendingKind::Plan) {
             for plan in self.plans.current()? {
-                add(
-                    PendingItemKind::Plan,
-                    plan.id,
-                    plan.plan.made,
-                    Some(plan.expires()),
-                    DecisionQueuePayload::Plan(plan),
-                );
+                add(PendingKind::Plan, plan.id, plan.plan.made, Some(plan.expires()), QueuePayload::Plan(plan));
             }
         }
-        if kinds.contains(&PendingItemKind::Hold) {
+        if kinds.contains(&PendingKind::Hold) {
             for (number, held) in hold::list(publisher)? {
-                add(PendingItemKind::Hold, number.0, held.since, Some(held.due), DecisionQueuePayload::Hold(held));
+                add(PendingKind::Hold, number.0, held.since, Some(held.due), QueuePayload::Hold(held));
             }
         }
         Ok(items)
     }
 
-    fn item(&self, kind: PendingItemKind, id: u64) -> Result<Option<DecisionQueueItem>, ServiceError> {
+    fn item(&self, kind: PendingKind, id: u64) -> Result<Option<QueueItem>, ServiceError> {
         Ok(self.items(&[kind])?.into_iter().find(|item| item.kind == kind && item.id == id))
     }
 
-    fn line(&self, reader: &Reader<'_>, item: &DecisionQueueItem) -> Result<Option<PendingItemSummary>, ServiceError> {
+    fn line(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<PendingSummary>, ServiceError> {
         let (source, reason) = match &item.entry {
-            DecisionQueuePayload::Received(case) => return self.received_line(reader, item, case),
-            DecisionQueuePayload::Plan(plan) => return self.plans.summary(reader, plan),
-            DecisionQueuePayload::Review(case) => {
+            QueuePayload::Received(case) => return self.received_line(reader, item, case),
+            QueuePayload::Plan(plan) => return self.plans.summary(reader, plan),
+            QueuePayload::Review(case) => {
                 let words: Vec<&str> = case.questions.iter().map(|question| question.words.as_str()).collect();
                 (case.source.clone(), words.join("; "))
             }
-            DecisionQueuePayload::Contribution(one) => {
-                (one.organisation.clone(), format!("submitted by {}", one.account))
-            }
-            DecisionQueuePayload::Hold(held) => {
+            QueuePayload::Contribution(one) => (one.organisation.clone(), format!("submitted by {}", one.account)),
+            QueuePayload::Hold(held) => {
                 let by = held.publisher.map(|user| user_name(&self.documents.accounts, user)).unwrap_or_default();
                 let reason = if held.refused.is_some() { "it did not go out" } else { "goes out unless it is undone" };
                 (by, reason.to_owned())
             }
         };
         let Some(object) = self.object(item) else { return Ok(None) };
-        let DecisionQueueItem { kind, id, since, due, .. } = *item;
+        let QueueItem { kind, id, since, due, .. } = *item;
         Ok(self.documents.line(reader, &object, || self.load(item))?.map(|line| {
             // A review case's source comes from its document, so hide it along with a TLP:RED title.
             let source = if line.title == CLOSED_TITLE { String::new() } else { source };
-            PendingItemSummary { kind, id, title: line.title, tlp: line.tlp, source, reason, since, due }
+            PendingSummary { kind, id, title: line.title, tlp: line.tlp, source, reason, since, due }
         }))
     }
 
     fn received_line(
         &self,
         reader: &Reader<'_>,
-        item: &DecisionQueueItem,
+        item: &QueueItem,
         case: &ReceivedCase,
-    ) -> Result<Option<PendingItemSummary>, ServiceError> {
+    ) -> Result<Option<PendingSummary>, ServiceError> {
         let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
         let quiet = reader.without_red();
@@ -235,37 +218,37 @@ impl DecisionQueues {
         let source = owner.map(|hub| format!("{} {}", hub.country, hub.domain)).unwrap_or_default();
         // The detailed reason may count or quote units that the reader may not see.
         let reason = if grant.is_unrestricted() { case.words.clone() } else { case.reason.code().replace('-', " ") };
-        let DecisionQueueItem { kind, id, since, due, .. } = *item;
-        Ok(Some(PendingItemSummary { kind, id, title, tlp: grant.strictest_tlp(), source, reason, since, due }))
+        let QueueItem { kind, id, since, due, .. } = *item;
+        Ok(Some(PendingSummary { kind, id, title, tlp: grant.strictest_tlp(), source, reason, since, due }))
     }
 
-    /// The first object of an item whose document is in a queue.
-    fn object(&self, item: &DecisionQueueItem) -> Option<UnpublishedObject> {
+    /// Identifies the first object of the item's unpublished document. Plans and other hubs' objects are read differently: `None`.
+    fn object(&self, item: &QueueItem) -> Option<UnpublishedObject> {
         let (object, author) = match &item.entry {
-            DecisionQueuePayload::Review(case) => ((case.uuid, case.version), None),
-            DecisionQueuePayload::Contribution(one) => {
+            QueuePayload::Review(case) => ((case.uuid, case.version), None),
+            QueuePayload::Contribution(one) => {
                 ((ObjectUuid::parse_hyphenated(&one.event).ok()?, ObjectVersion(one.version)), None)
             }
-            DecisionQueuePayload::Hold(held) => (*held.objects.first()?, held.publisher),
-            DecisionQueuePayload::Received(_) | DecisionQueuePayload::Plan(_) => return None,
+            QueuePayload::Hold(held) => (*held.objects.first()?, held.publisher),
+            QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
         Some(self.documents.object((item.kind, item.id), object, item.since, author))
     }
 
     /// Loads an item's content. Ignores errors, so that one damaged document does not break the list; the health page reports
     /// damage.
-    fn load(&self, item: &DecisionQueueItem) -> Option<VerifiedView> {
+    fn load(&self, item: &QueueItem) -> Option<VerifiedView> {
         let number = QueueNumber(item.id);
         let (media_type, document) = match &item.entry {
-            DecisionQueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.document(number).ok()?),
-            DecisionQueuePayload::Contribution(one) => {
+            QueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.document(number).ok()?),
+            QueuePayload::Contribution(one) => {
                 (one.media_type.clone(), self.submissions.document(&self.documents.accounts, item.id).ok()?.1)
             }
-            DecisionQueuePayload::Hold(_) => {
+            QueuePayload::Hold(_) => {
                 let (plan, document) = hold::planned(&self.documents.publisher, number).ok()??;
                 (plan.media_type, document)
             }
-            DecisionQueuePayload::Received(_) | DecisionQueuePayload::Plan(_) => return None,
+            QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
         self.documents.parse(media_type.as_deref(), &document)
     }
@@ -284,14 +267,14 @@ impl DecisionQueues {
         Ok(open.into_iter().filter_map(|(question, is_open)| is_open.then_some(question)).collect())
     }
 
-    fn terms(&self, case: &LocalReviewCase) -> ConsoleReleaseOptions {
+    fn terms(&self, case: &LocalReviewCase) -> ReleaseOptions {
         let snapshot = self.documents.publisher.membership.snapshot();
         let addressing = &case.order.addressing;
-        ConsoleReleaseOptions {
+        ReleaseOptions {
             to: addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             groups: addressing.groups.iter().map(ToString::to_string).collect(),
             is_urgent: case.order.urgent,
-            ..ConsoleReleaseOptions::default()
+            ..ReleaseOptions::default()
         }
     }
 }

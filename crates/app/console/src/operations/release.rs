@@ -4,27 +4,15 @@ use std::sync::Arc;
 
 use cresset_hub::access::AuthorisedView;
 use cresset_hub::inputs::DerivationInputs;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::text::without_options;
 
 #[derive(Clone, Debug)]
-pub(crate) enum ReleaseDocumentSource {
-    File {
-        content: Vec<u8>,
-        /// The title of a list or a rule file.
-        title: Option<String>,
-        /// Whether to share the file unchanged, as a signed file.
-        is_unchanged: bool,
-        /// Whether to allow the release even though the hub cannot inspect the file for labels.
-        not_inspected: bool,
-        /// The code page of a list that is not Unicode.
-        encoding: Option<String>,
-        /// The meaning of a list's columns: `NAME=MEANING`, separated by `;`.
-        columns: Option<String>,
-        /// The default date for list values without one.
-        seen: Option<String>,
-    },
+pub(crate) enum DocumentSource {
+    /// An uploaded file, and the options that say how to read it, such as its format and encoding.
+    File(Vec<u8>, Box<PublishQuery>),
     /// A MISP event that the hub has made from other objects.
     Derived {
         document: Vec<u8>,
@@ -36,7 +24,7 @@ pub(crate) enum ReleaseDocumentSource {
         id: u64,
         /// The role of the identifiers in question: `attacker`, `victim` or `bystander`.
         role: Option<String>,
-        /// How to resolve the signs of restriction: `false-alarm` or a TLP label.
+        /// What text such as "do not share" in the document means: `false-alarm` or a TLP label.
         signs: Option<String>,
     },
     Contribution(u64),
@@ -46,7 +34,7 @@ pub(crate) enum ReleaseDocumentSource {
 
 /// The options of `cresset publish` that the console offers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ConsoleReleaseOptions {
+pub(crate) struct ReleaseOptions {
     /// Hubs by domain.
     pub(crate) to: Vec<String>,
     /// Sharing groups by id.
@@ -66,7 +54,7 @@ pub(crate) struct ReleasePlanView {
     pub(crate) digest: String,
     /// Who created the plan, and when.
     pub(crate) made: PlanSignOff,
-    pub(crate) terms: ConsoleReleaseOptions,
+    pub(crate) terms: ReleaseOptions,
     /// Whether the document is a contribution, for which the operator can choose only the recipients.
     pub(crate) is_contribution: bool,
     pub(crate) expires: UnixSeconds,
@@ -107,7 +95,7 @@ pub(crate) struct HubPlan {
     /// Two-letter country code.
     pub(crate) country: String,
     pub(crate) domain: String,
-    /// One for each marking class.
+    /// One decision for each group of units that have the same marking.
     pub(crate) outcomes: Vec<UnitGroupDecision>,
 }
 
@@ -118,7 +106,7 @@ pub(crate) struct UnitGroupDecision {
     pub(crate) units: Vec<u32>,
     pub(crate) is_released: bool,
     pub(crate) rule: Option<Arc<Rule>>,
-    /// The obligations applied before release.
+    /// What policy requires before release, such as removing the source's name.
     pub(crate) changes: Vec<&'static str>,
 }
 

@@ -1,11 +1,12 @@
 //! The status of this hub, other hubs and external systems. It reveals nothing about stored content.
 
 use cresset_control::contacts::types::ContactEntry;
+use cresset_gateway::TargetStatus;
 use cresset_protocol::ids::UnixSeconds;
 
 /// A health level, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum HubHealthLevel {
+pub(crate) enum HealthLevel {
     Ok,
     /// Working, but needs attention.
     Warning,
@@ -15,9 +16,9 @@ pub(crate) enum HubHealthLevel {
 
 /// The result of one health check.
 #[derive(Clone, Debug)]
-pub(crate) struct HealthCheckRow {
+pub(crate) struct HealthCheck {
     pub(crate) name: String,
-    pub(crate) verdict: HubHealthLevel,
+    pub(crate) verdict: HealthLevel,
     /// What was found. Commands are in backticks.
     pub(crate) finding: String,
     /// What to do about it. Commands are in backticks.
@@ -31,7 +32,7 @@ pub(crate) struct MemberHubRow {
     pub(crate) country: String,
     pub(crate) domain: String,
     pub(crate) is_local: bool,
-    pub(crate) verdict: HubHealthLevel,
+    pub(crate) verdict: HealthLevel,
     /// A short status text, such as `connected`.
     pub(crate) status: String,
     /// Number of known leaves of the hub's log that are not mirrored here yet.
@@ -43,19 +44,14 @@ pub(crate) struct MemberHubRow {
     pub(crate) contacts: Vec<ContactEntry>,
 }
 
-/// An outside system that this hub reads from or delivers to.
-#[derive(Clone, Debug)]
-pub(crate) struct ExternalConnectionStatus {
-    /// The configuration section, such as `misp` or `notify`.
-    pub(crate) kind: String,
-    pub(crate) name: String,
-    /// `push`, `pull`, `pull and push` or `off`.
-    pub(crate) direction: &'static str,
-    pub(crate) last_success: Option<UnixSeconds>,
-    /// Number of queued items, if the connection has a queue.
-    pub(crate) backlog: Option<u64>,
-    /// Why the last attempt failed.
-    pub(crate) error: Option<String>,
-    /// What to do about a failure. Commands are in backticks.
-    pub(crate) remedy: String,
+/// What to do about a failing connection to an external system. Commands are in backticks.
+pub(crate) fn connection_remedy(TargetStatus { kind, name, error, .. }: &TargetStatus) -> String {
+    error.as_ref().and_then(|error| error.hint.clone()).unwrap_or_else(|| match kind.as_str() {
+        "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
+        "transfer_in" | "transfer_out" => "`cresset transfer status` has the details".to_owned(),
+        "taxii" => format!("`cresset taxii poll {name}` tries again"),
+        _ => format!(
+            "check the server, and its `{kind}` section with `cresset config check`; the hub retries and loses nothing"
+        ),
+    })
 }

@@ -4,10 +4,10 @@ use cresset_hub::access::AuthorisedView;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 
-use super::release::ConsoleReleaseOptions;
+use super::release::ReleaseOptions;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PendingItemKind {
+pub(crate) enum PendingKind {
     /// An object from another hub that was held for review on arrival.
     Received,
     /// An object of this hub with an open question.
@@ -20,7 +20,7 @@ pub(crate) enum PendingItemKind {
     Hold,
 }
 
-impl PendingItemKind {
+impl PendingKind {
     pub(crate) const ALL: [Self; 5] = [Self::Received, Self::Review, Self::Contribution, Self::Plan, Self::Hold];
 
     /// The URL path segment.
@@ -52,8 +52,8 @@ impl PendingItemKind {
 
 /// The summary of an item that awaits a decision.
 #[derive(Clone, Debug)]
-pub(crate) struct PendingItemSummary {
-    pub(crate) kind: PendingItemKind,
+pub(crate) struct PendingSummary {
+    pub(crate) kind: PendingKind,
     /// The item's number in its queue.
     pub(crate) id: u64,
     /// The title of its first object; a placeholder if that is TLP:RED.
@@ -69,21 +69,21 @@ pub(crate) struct PendingItemSummary {
     pub(crate) due: Option<UnixSeconds>,
 }
 
-impl PendingItemSummary {
+impl PendingSummary {
     pub(crate) fn path(&self) -> String {
         self.kind.path(self.id)
     }
 }
 
 /// A pending item with the details needed to decide on it.
-pub(crate) struct PendingItemDetails {
-    pub(crate) summary: PendingItemSummary,
+pub(crate) struct PendingDetails {
+    pub(crate) summary: PendingSummary,
     /// The document's first object.
     pub(crate) view: AuthorisedView,
     /// What the owner has to answer before it can be released.
     pub(crate) questions: Vec<OpenQuestionKind>,
     /// The original recipients and options.
-    pub(crate) terms: ConsoleReleaseOptions,
+    pub(crate) terms: ReleaseOptions,
     /// Why the item cannot be admitted or released at all.
     pub(crate) obstacle: Option<String>,
     /// The UUIDs and STIX ids in a contribution whose stored versions it would replace.
@@ -97,7 +97,7 @@ pub(crate) enum OpenQuestionKind {
     Label,
     /// Whether identifiers belong to an attacker, a victim or a bystander.
     Role,
-    /// What its signs of restriction mean.
+    /// Whether text such as "do not share" in the object really restricts it.
     Signs,
     /// Whether to release the object despite its MISP distribution.
     Distribution,
@@ -105,7 +105,7 @@ pub(crate) enum OpenQuestionKind {
 
 /// A decision that needs no release plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PendingItemDecision {
+pub(crate) enum QueueDecision {
     /// Admit another hub's object.
     Admit,
     /// Drop a review case, refuse a contribution, discard a plan, or cancel a publish on hold.

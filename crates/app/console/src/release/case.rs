@@ -1,13 +1,14 @@
 //! A review case, a contribution or a publish on hold, with what can be decided about it.
 
 use askama::Template;
+use cresset_api::output::abridged;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};
 
 use super::terms::{self, ReleaseFormChoices};
 use crate::navigation;
 use crate::objects::units::{self, UnitRow};
-use crate::operations::{OpenQuestionKind, PendingItemDetails, PendingItemKind, PendingItemSummary};
+use crate::operations::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary};
 
 const REPLACED_MAX: usize = 10;
 const ROLES: [(&str, &str); 4] =
@@ -26,7 +27,7 @@ const SIGNS: [(&str, &str); 6] = [
 struct CasePage {
     page: Page,
     form: FormFields,
-    item: PendingItemSummary,
+    item: PendingSummary,
     obstacle: Option<String>,
     replaces: Vec<String>,
     units: Vec<UnitRow>,
@@ -34,16 +35,16 @@ struct CasePage {
     choices: ReleaseFormChoices,
     /// Empty unless the case asks for the role of its identifiers.
     roles: &'static [(&'static str, &'static str)],
-    /// Empty unless the case is held because of signs of restriction.
+    /// Options for what text such as "do not share" means; empty if the document has no such text.
     signs: &'static [(&'static str, &'static str)],
 }
 
-pub(super) fn draw(viewer: &Viewer, case: PendingItemDetails, form: FormFields) -> PageResult {
-    let PendingItemDetails { summary: item, view, questions, terms, obstacle, replaces } = case;
+pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
+    let PendingDetails { summary: item, view, questions, terms, obstacle, replaces } = case;
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
     let choices = match item.kind {
-        PendingItemKind::Contribution => ReleaseFormChoices::of_contribution(&context.hub),
+        PendingKind::Contribution => ReleaseFormChoices::of_contribution(&context.hub),
         _ => ReleaseFormChoices {
             has_label: questions.contains(&OpenQuestionKind::Label),
             has_distribution: questions.contains(&OpenQuestionKind::Distribution),
@@ -67,11 +68,7 @@ pub(super) fn draw(viewer: &Viewer, case: PendingItemDetails, form: FormFields) 
 
 impl CasePage {
     fn replaced(&self) -> String {
-        let named = self.replaces.iter().take(REPLACED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-        match self.replaces.len().saturating_sub(REPLACED_MAX) {
-            0 => named,
-            more => format!("{named} and {more} more"),
-        }
+        abridged(&self.replaces, REPLACED_MAX)
     }
 
     fn is(&self, slug: &str) -> bool {

@@ -12,9 +12,7 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, 
 
 use super::{case, plan, terms};
 use crate::navigation;
-use crate::operations::{
-    ConsoleReleaseOptions, OperatorServices, PendingItemDecision, PendingItemKind, ReleaseDocumentSource,
-};
+use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, QueueDecision, ReleaseOptions};
 
 type PendingItemPath = Path<(String, String)>;
 
@@ -33,8 +31,8 @@ struct ReleasedPage {
 }
 
 enum PendingItemAction {
-    Decide(PendingItemDecision, String),
-    Plan(ReleaseDocumentSource, ConsoleReleaseOptions),
+    Decide(QueueDecision, String),
+    Plan(DocumentSource, ReleaseOptions),
     /// Contains the plan digest that the person confirmed.
     Approve(String),
     Release {
@@ -43,24 +41,24 @@ enum PendingItemAction {
     },
 }
 
-enum PendingItemActionResult {
+enum ActionResult {
     /// The path of the page that shows the result.
     See(String),
     Released(Vec<PublishedObject>),
 }
 
 pub(super) async fn show(
-    State(operations): State<OperatorServices>,
+    State(operations): Operations,
     viewer: Viewer,
     address: PendingItemPath,
     query: FormFields,
 ) -> PageResult {
-    // Only the page number: a link must neither open TLP:RED nor fill in recipients.
+    // Ignore every parameter except the page number: a link must neither open TLP:RED nor fill in recipients.
     page(operations, viewer, item(&address)?, FormFields::default().with("page", query.text("page"))).await
 }
 
 pub(super) async fn act(
-    State(operations): State<OperatorServices>,
+    State(operations): Operations,
     viewer: Viewer,
     address: PendingItemPath,
     Form { fields: mut form, .. }: Form,
@@ -73,8 +71,8 @@ pub(super) async fn act(
             let operations = operations.clone();
             let method = viewer.method;
             match viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await? {
-                Ok(PendingItemActionResult::See(path)) => return Ok(Redirect::to(&path).into_response()),
-                Ok(PendingItemActionResult::Released(objects)) => {
+                Ok(ActionResult::See(path)) => return Ok(Redirect::to(&path).into_response()),
+                Ok(ActionResult::Released(objects)) => {
                     let is_logged = objects.iter().any(|object| object.release.is_some());
                     let page =
                         viewer.page(navigation::RELEASE, if is_logged { "Released" } else { "Nothing was released" });
@@ -87,15 +85,15 @@ pub(super) async fn act(
     page(operations, viewer, (kind, id), form).await
 }
 
-fn item(Path((queue, id)): &PendingItemPath) -> Result<(PendingItemKind, u64), PageError> {
-    let kind = PendingItemKind::ALL.into_iter().find(|kind| kind.slug() == queue);
+fn item(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageError> {
+    let kind = PendingKind::ALL.into_iter().find(|kind| kind.slug() == queue);
     kind.zip(id.parse().ok()).ok_or_else(PageError::not_found)
 }
 
 async fn page(
     operations: OperatorServices,
     viewer: Viewer,
-    (kind, id): (PendingItemKind, u64),
+    (kind, id): (PendingKind, u64),
     form: FormFields,
 ) -> PageResult {
     let person = viewer.clone();
@@ -103,14 +101,12 @@ async fn page(
         let summary = operations.queue.summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
         let is_red = summary.tlp == Tlp::Red;
         // Skip the TLP:RED prompt for the uploader, who already knows the content.
-        let is_author = kind == PendingItemKind::Plan && operations.releases.is_author(reader, id);
+        let is_author = kind == PendingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
-            return render_with(
-                form.status(),
-                &ClosedPage { page: person.page(navigation::RELEASE, summary.title), form },
-            );
+            let page = person.page(navigation::RELEASE, summary.title);
+            return render_with(form.status(), &ClosedPage { page, form });
         }
-        if kind == PendingItemKind::Plan {
+        if kind == PendingKind::Plan {
             let plan = operations.releases.plan(reader, id)?.ok_or_else(PageError::not_found)?;
             return plan::draw(&person, plan, form, is_red);
         }
@@ -121,7 +117,7 @@ async fn page(
 
 impl PendingItemAction {
     /// Parses the requested action, and adds any field errors to the form.
-    fn read(form: &mut FormFields, kind: PendingItemKind, id: u64) -> Result<Self, PageError> {
+    fn read(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
         let digest = |form: &mut FormFields| {
             form.optional("digest").unwrap_or_else(|| {
                 form.reject("digest", "Confirm that you have read this plan.");
@@ -130,19 +126,16 @@ impl PendingItemAction {
         };
         let draft = |source, form: &mut FormFields| Self::Plan(source, terms::read(form));
         Ok(match (form.text("action").to_owned().as_str(), kind) {
-            ("admit", PendingItemKind::Received) => Self::Decide(PendingItemDecision::Admit, form.reason()),
-            ("reject", PendingItemKind::Plan | PendingItemKind::Hold) => {
-                Self::Decide(PendingItemDecision::Reject, String::new())
+            ("admit", PendingKind::Received) => Self::Decide(QueueDecision::Admit, form.reason()),
+            ("reject", PendingKind::Plan | PendingKind::Hold) => Self::Decide(QueueDecision::Reject, String::new()),
+            ("reject", _) => Self::Decide(QueueDecision::Reject, form.reason()),
+            ("plan", PendingKind::Review) => {
+                draft(DocumentSource::Review { id, role: form.optional("role"), signs: form.optional("signs") }, form)
             }
-            ("reject", _) => Self::Decide(PendingItemDecision::Reject, form.reason()),
-            ("plan", PendingItemKind::Review) => draft(
-                ReleaseDocumentSource::Review { id, role: form.optional("role"), signs: form.optional("signs") },
-                form,
-            ),
-            ("plan", PendingItemKind::Contribution) => draft(ReleaseDocumentSource::Contribution(id), form),
-            ("plan", PendingItemKind::Plan) => draft(ReleaseDocumentSource::Plan(id), form),
-            ("approve", PendingItemKind::Plan) => Self::Approve(digest(form)),
-            ("release", PendingItemKind::Plan) => {
+            ("plan", PendingKind::Contribution) => draft(DocumentSource::Contribution(id), form),
+            ("plan", PendingKind::Plan) => draft(DocumentSource::Plan(id), form),
+            ("approve", PendingKind::Plan) => Self::Approve(digest(form)),
+            ("release", PendingKind::Plan) => {
                 Self::Release { digest: digest(form), is_text_read: form.has("text_read", "yes") }
             }
             _ => return Err(PageError::bad_request("That cannot be done with this item.")),
@@ -154,30 +147,26 @@ impl PendingItemAction {
         operations: &OperatorServices,
         reader: &Reader<'_>,
         method: SignInMethod,
-        kind: PendingItemKind,
+        kind: PendingKind,
         id: u64,
-    ) -> Result<PendingItemActionResult, ServiceError> {
+    ) -> Result<ActionResult, ServiceError> {
         let OperatorServices { queue, releases, .. } = operations;
         Ok(match self {
             Self::Decide(decision, reason) => {
                 queue.decide(reader, kind, id, decision, &reason)?;
-                PendingItemActionResult::See(format!(
-                    "/release?done={}",
-                    if decision == PendingItemDecision::Admit { "admitted" } else { kind.slug() }
-                ))
+                let done = if decision == QueueDecision::Admit { "admitted" } else { kind.slug() };
+                ActionResult::See(format!("/release?done={done}"))
             }
             Self::Plan(source, terms) => {
-                PendingItemActionResult::See(PendingItemKind::Plan.path(releases.prepare(reader, source, terms)?))
+                ActionResult::See(PendingKind::Plan.path(releases.prepare(reader, source, terms)?))
             }
             Self::Approve(digest) => {
-                releases.approve(reader, method, id, &digest).map(|()| PendingItemActionResult::See(kind.path(id)))?
+                releases.approve(reader, method, id, &digest).map(|()| ActionResult::See(kind.path(id)))?
             }
             Self::Release { digest, is_text_read } => {
                 match releases.release(reader, method, id, &digest, is_text_read)? {
-                    PublishResponse { hold: Some(hold), .. } => {
-                        PendingItemActionResult::See(PendingItemKind::Hold.path(hold.id))
-                    }
-                    released => PendingItemActionResult::Released(released.objects),
+                    PublishResponse { hold: Some(hold), .. } => ActionResult::See(PendingKind::Hold.path(hold.id)),
+                    released => ActionResult::Released(released.objects),
                 }
             }
         })

@@ -97,11 +97,8 @@ impl PlanMatrix {
 
     fn cell(&self, hub: &HubPlan, position: usize) -> PlanMatrixCell {
         let position = u32::try_from(position).unwrap_or(u32::MAX);
-        let reason = hub
-            .outcomes
-            .iter()
-            .find(|outcome| outcome.units.binary_search(&position).is_ok())
-            .map(PlanMatrixReason::of);
+        let outcome = hub.outcomes.iter().find(|outcome| outcome.units.binary_search(&position).is_ok());
+        let reason = outcome.map(PlanMatrixReason::of);
         let number = self.reasons.iter().position(|known| Some(known) == reason.as_ref());
         PlanMatrixCell {
             is_released: reason.as_ref().is_some_and(|reason| reason.is_released),

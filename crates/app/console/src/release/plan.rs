@@ -31,16 +31,13 @@ pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_
     let needs_sign_in = !plan.second_person.is_empty() && !context.publisher.policy.second_person.counts(viewer.method);
     let is_open = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && !matrix.recipients.is_empty();
     let needs_other = !plan.second_person.is_empty() && plan.approvals.iter().all(|approval| approval.user == me);
+    let choices = if plan.is_contribution { ReleaseFormChoices::of_contribution } else { ReleaseFormChoices::new };
     let page = PlanPage {
         page: viewer.page(navigation::RELEASE, "Dry run"),
         form: terms::fill_in(form, &plan.terms),
         matrix,
         pager,
-        choices: if plan.is_contribution {
-            ReleaseFormChoices::of_contribution(&context.hub)
-        } else {
-            ReleaseFormChoices::new(&context.hub)
-        },
+        choices: choices(&context.hub),
         needs_sign_in,
         may_approve: is_open && needs_other && plan.approvals.is_empty() && plan.made.user != me,
         may_release: is_open && !needs_other,

@@ -3,11 +3,12 @@
 use askama::Template;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
+use cresset_hub::publish::request::PublishQuery;
 use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, render_with};
 
 use super::terms::{self, ReleaseFormChoices};
 use crate::navigation;
-use crate::operations::{OperatorServices, PendingItemKind, PendingItemSummary, ReleaseDocumentSource};
+use crate::operations::{DocumentSource, Operations, PendingKind, PendingSummary};
 
 /// Maximum upload size. Kept small, because each view of a plan repeats the dry run.
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -19,13 +20,13 @@ struct StartPage {
     page: Page,
     form: FormFields,
     choices: ReleaseFormChoices,
-    waiting: Vec<PendingItemSummary>,
+    waiting: Vec<PendingSummary>,
     has_more: bool,
     /// A confirmation message for the previous decision.
     done: Option<&'static str>,
 }
 
-pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer, form: FormFields) -> PageResult {
+pub(super) async fn show(State(operations): Operations, viewer: Viewer, form: FormFields) -> PageResult {
     let mut waiting = viewer.read(move |reader| Ok(operations.queue.waiting(reader, LISTED + 1)?)).await?;
     let has_more = waiting.len() > LISTED;
     waiting.truncate(LISTED);
@@ -42,7 +43,7 @@ pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Vie
     render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
 }
 
-pub(super) async fn dry_run(state: State<OperatorServices>, viewer: Viewer, submitted: Form) -> PageResult {
+pub(super) async fn dry_run(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
     viewer.require_operator()?;
     let Form { fields: mut form, mut files } = submitted;
     let terms = terms::read(&mut form);
@@ -58,17 +59,20 @@ pub(super) async fn dry_run(state: State<OperatorServices>, viewer: Viewer, subm
             form.reject(field, format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20));
         }
         Ok(content) if form.is_valid() => {
-            let title = form.optional("title");
-            let columns = form.optional("columns");
-            let is_unchanged = form.has("unchanged", "yes");
             let not_inspected = form.has("not_inspected", "yes");
-            let encoding = form.optional("encoding");
-            let seen = form.optional("seen");
-            let source =
-                ReleaseDocumentSource::File { content, title, encoding, columns, is_unchanged, not_inspected, seen };
+            let query = PublishQuery {
+                format: (not_inspected || form.has("unchanged", "yes")).then(|| "file".to_owned()),
+                title: form.optional("title"),
+                encoding: form.optional("encoding"),
+                columns: form.optional("columns"),
+                seen: form.optional("seen"),
+                not_inspected,
+                ..PublishQuery::default()
+            };
+            let source = DocumentSource::File(content, Box::new(query));
             let releases = state.releases.clone();
             match viewer.read(move |reader| Ok(releases.prepare(reader, source, terms))).await? {
-                Ok(id) => return Ok(Redirect::to(&PendingItemKind::Plan.path(id)).into_response()),
+                Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
                 Err(error) => form.refuse(field, error)?,
             }
         }

@@ -2,9 +2,8 @@
 
 use cresset_gateway::HubInfo;
 use cresset_ui::FormFields;
-use cresset_ui::text::country;
 
-use crate::operations::ConsoleReleaseOptions;
+use crate::operations::ReleaseOptions;
 
 const LABELS: [(&str, &str); 6] = [
     ("", "As the document says"),
@@ -31,14 +30,7 @@ impl ReleaseFormChoices {
     /// Offers all form fields.
     pub(super) fn new(hub: &HubInfo) -> Self {
         let snapshot = hub.membership();
-        let others: Vec<_> = snapshot.roster.active_hubs().filter(|other| other.id != hub.id()).collect();
-        let hubs = others.iter().map(|one| {
-            let is_ambiguous = others.iter().filter(|other| other.country == one.country).count() > 1;
-            let domain = if is_ambiguous { format!(" ({})", one.domain) } else { String::new() };
-            (one.domain.clone(), country(one.country) + &domain)
-        });
-        let mut hubs: Vec<_> = hubs.collect();
-        hubs.sort_by(|a, b| a.1.cmp(&b.1));
+        let hubs = crate::hubs::options(hub, snapshot.roster.active_hubs());
         let groups = snapshot.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect();
         Self { hubs, groups, labels: &LABELS, holds: &HOLDS, has_label: true, has_distribution: true, has_hold: true }
     }
@@ -50,15 +42,12 @@ impl ReleaseFormChoices {
 }
 
 /// Parses the release options, and adds any field errors to the form.
-pub(super) fn read(form: &mut FormFields) -> ConsoleReleaseOptions {
+pub(super) fn read(form: &mut FormFields) -> ReleaseOptions {
     let known = |text: &str, options: &[(&str, &str)]| {
-        options
-            .iter()
-            .any(|(value, _)| *value == text)
-            .then(|| text.to_owned())
-            .ok_or("Choose an option from the list.")
+        let is_offered = options.iter().any(|(value, _)| *value == text);
+        is_offered.then(|| text.to_owned()).ok_or("Choose an option from the list.")
     };
-    ConsoleReleaseOptions {
+    ReleaseOptions {
         to: form.all("to"),
         groups: form.all("group"),
         label: form.parse("label", |text| known(text, &LABELS)),
@@ -69,7 +58,7 @@ pub(super) fn read(form: &mut FormFields) -> ConsoleReleaseOptions {
 }
 
 /// Fills the fields in, unless they were just submitted.
-pub(super) fn fill_in(form: FormFields, terms: &ConsoleReleaseOptions) -> FormFields {
+pub(super) fn fill_in(form: FormFields, terms: &ReleaseOptions) -> FormFields {
     if form.has("action", "plan") {
         return form;
     }

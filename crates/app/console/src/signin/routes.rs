@@ -63,9 +63,8 @@ async fn choose(State(door): State<Arc<SignInState>>, extensions: Extensions, qu
 
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
 async fn confirm_link(State(door): State<Arc<SignInState>>, query: FormFields) -> PageResult {
-    let (site, Some(link)) = (door.site.clone(), SessionSecret::parse(query.text("code"))) else {
-        return door.refuse(USED_LINK);
-    };
+    let Some(link) = SessionSecret::parse(query.text("code")) else { return door.refuse(USED_LINK) };
+    let site = door.site.clone();
     match tokio::task::spawn_blocking(move || site.sessions.account(SecretPurpose::Link, &link)).await?? {
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() })
@@ -76,9 +75,8 @@ async fn confirm_link(State(door): State<Arc<SignInState>>, query: FormFields) -
 
 async fn by_link(State(door): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
     let form = door.form(&headers, &body)?;
-    let (site, Some(link)) = (door.site.clone(), SessionSecret::parse(form.text("code"))) else {
-        return door.refuse(USED_LINK);
-    };
+    let Some(link) = SessionSecret::parse(form.text("code")) else { return door.refuse(USED_LINK) };
+    let site = door.site.clone();
     match tokio::task::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
         Some(account) => door.admit(account, SignInMethod::Link, "/").await,
         None => door.refuse(USED_LINK),
@@ -133,14 +131,8 @@ async fn from_provider(State(door): State<Arc<SignInState>>, headers: HeaderMap,
 impl SignInState {
     fn page<'a>(&self) -> SignInPage<'a> {
         let hub = self.site.context.hub.name();
-        let has_provider = self.provider.is_some();
-        SignInPage {
-            assets_version: self.site.layout.assets_version.clone(),
-            hub,
-            has_provider,
-            next: "/",
-            ..SignInPage::default()
-        }
+        let assets_version = self.site.layout.assets_version.clone();
+        SignInPage { assets_version, hub, has_provider: self.provider.is_some(), next: "/", ..SignInPage::default() }
     }
 
     fn callback(&self) -> String {

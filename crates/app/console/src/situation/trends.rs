@@ -55,7 +55,7 @@ impl Trends {
         let named = countries.iter().filter_map(|(code, sums)| Some(((*code)?, sums.0)));
         let by_country = named.map(|(code, objects)| (code.to_owned(), (objects, all.of_countries([Some(code)]))));
         let bursts = Bursts::find(history, &hubs, now / DAY_S, 1, &all);
-        // A burst reveals the baseline of all earlier weeks, so their labels count towards the marking too.
+        // A spike is shown against the usual level of earlier weeks, so the page's TLP must cover those weeks too.
         let earlier = history.iter().filter(|_| !bursts.found.is_empty());
         Self {
             marking: counts.iter().copied().chain(earlier).map(|count| count.tlp).max().unwrap_or(Tlp::Clear),
@@ -135,13 +135,11 @@ impl TrendPeriod<'_> {
         let links = days.map(|day| url(&self.all.during(day * DAY_S..(day + 1) * DAY_S)));
         let series = named.into_iter().map(|name| (format_title(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));
-        series.fold(
-            ColumnChart::new("Objects shared each day, by format", labels).linked(links),
-            |chart, (title, names)| {
-                let values = self.daily(|count| if names.contains(&count.format) { count.objects } else { 0 });
-                chart.series(title, values).narrowed(format!("&format={}", names.join(",")))
-            },
-        )
+        let chart = ColumnChart::new("Objects shared each day, by format", labels).linked(links);
+        series.fold(chart, |chart, (title, names)| {
+            let values = self.daily(|count| if names.contains(&count.format) { count.objects } else { 0 });
+            chart.series(title, values).narrowed(format!("&format={}", names.join(",")))
+        })
     }
 
     fn ranking<K: Ord + Copy, I: IntoIterator<Item = K>>(
