@@ -26,7 +26,7 @@ use cresset_token::{KeyStoreConfig, PinSource};
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::timestamps::{TimestampAuthorityClient, TimestampConfig};
+use crate::timestamps::{AuthorityClient, TimestampConfig};
 
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
@@ -253,7 +253,7 @@ impl Config {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
-    pub(crate) fn timestamp_authority(&self) -> Result<Option<TimestampAuthorityClient>, ConfigError> {
+    pub(crate) fn timestamp_authority(&self) -> Result<Option<AuthorityClient>, ConfigError> {
         self.timestamps.as_ref().map(TimestampConfig::authority).transpose().map_err(ConfigError::Timestamps)
     }
 

@@ -38,9 +38,7 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     let sign = ConstGauge::new(f64::from(u32::try_from(figures.sign_us).unwrap_or(u32::MAX)) / 1_000_000.0);
     registry.register("checkpoint_sign_seconds", "Time that the token took for the last checkpoint", sign);
 
-    let up = Family::<Labels, Gauge>::default();
-    let mirrored = Family::<Labels, Gauge>::default();
-    let barred = Family::<Labels, Gauge>::default();
+    let [up, mirrored, barred, stale, frozen] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (domain, connected, leaves) in &figures.peers {
         let peer = vec![("peer", domain.clone())];
         up.get_or_create(&peer).set(i64::from(*connected));
@@ -51,8 +49,6 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
 
-    let stale = Family::<Labels, Gauge>::default();
-    let frozen = Family::<Labels, Gauge>::default();
     for (domain, standing) in &figures.standings {
         let peer = vec![("peer", domain.clone())];
         stale.get_or_create(&peer).set(i64::from(*standing == MirroredLogStatus::Stale));
@@ -100,22 +96,14 @@ fn register_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
-    let unreadable = figures.unreadable;
+    let HubMetricsSnapshot { unreadable, outbox, deferred, withdrawals, last_backup, .. } = *figures;
     gauge("log_leaves", "Leaves in the own log", figures.leaves);
     gauge("log_signed_leaves", "Leaves of the own log under a signed checkpoint", figures.signed_leaves);
     gauge("writer_outstanding_leaves", "Leaves accepted and not yet signed", figures.writer_outstanding);
     gauge("replication_lag_leaves", "Leaves of other logs that are known but not mirrored yet", figures.lag);
     gauge("envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
-    gauge(
-        "outbox_deliveries",
-        "Direct deliveries waiting for their recipient; counting stops at 10,000",
-        figures.outbox,
-    );
-    gauge(
-        "objects_deferred",
-        "Objects of other hubs that wait for an upgrade; counting stops at 10,000",
-        figures.deferred,
-    );
+    gauge("outbox_deliveries", "Direct deliveries waiting for their recipient; counting stops at 10,000", outbox);
+    gauge("objects_deferred", "Objects of other hubs that wait for an upgrade; counting stops at 10,000", deferred);
     gauge("peers_connected", "Other hubs with a session", connected as u64);
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
@@ -137,13 +125,9 @@ fn register_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     gauge(
         "withdrawals_awaiting_confirmation",
         "Withdrawn objects that are destroyed only if a person confirms it",
-        figures.withdrawals.awaiting_confirmation,
+        withdrawals.awaiting_confirmation,
     );
-    gauge(
-        "withdrawals_overdue",
-        "Own withdrawals that a recipient has not honoured in time",
-        figures.withdrawals.overdue,
-    );
+    gauge("withdrawals_overdue", "Own withdrawals that a recipient has not honoured in time", withdrawals.overdue);
     gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
     gauge("unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
     gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
@@ -153,11 +137,7 @@ fn register_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
         figures.certificate_expires,
     );
     gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
-    gauge(
-        "last_backup_timestamp_seconds",
-        "POSIX time of the last complete `cresset backup`; 0 for none",
-        figures.last_backup,
-    );
+    gauge("last_backup_timestamp_seconds", "POSIX time of the last complete `cresset backup`; 0 for none", last_backup);
     gauge(
         "erasure_incomplete",
         "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
@@ -204,6 +184,7 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
 }
 
 fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::AttachmentMetrics) {
+    let cresset_attachments::AttachmentMetrics { served_bytes, fetched_bytes, bad_chunks, evicted, .. } = *figures;
     for (name, help, value) in [
         ("attachments_own_bytes", "Disk space used by own attachments and uploads", figures.own_bytes),
         ("attachments_copy_bytes", "Disk space used by fetched attachments and running fetches", figures.copy_bytes),
@@ -215,18 +196,10 @@ fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::
         registry.register(name, help, ConstGauge::new(signed(value)));
     }
     for (name, help, value) in [
-        ("attachments_served_bytes", "Bytes of chunks served to other hubs since the start", figures.served_bytes),
-        (
-            "attachments_fetched_bytes",
-            "Bytes of chunks received from other hubs since the start",
-            figures.fetched_bytes,
-        ),
-        (
-            "attachments_bad_chunks",
-            "Received chunks that did not match their manifest, since the start",
-            figures.bad_chunks,
-        ),
-        ("attachments_evicted", "Fetched attachments deleted to make room since the start", figures.evicted),
+        ("attachments_served_bytes", "Bytes of chunks served to other hubs since the start", served_bytes),
+        ("attachments_fetched_bytes", "Bytes of chunks received from other hubs since the start", fetched_bytes),
+        ("attachments_bad_chunks", "Received chunks that did not match their manifest, since the start", bad_chunks),
+        ("attachments_evicted", "Fetched attachments deleted to make room since the start", evicted),
     ] {
         registry.register(name, help, ConstCounter::new(value));
     }

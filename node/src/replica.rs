@@ -26,7 +26,7 @@ const LAG_MAX: Duration = Duration::from_secs(5);
 const REFRESH_PERIOD: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The read-only services and gateways under one state of roster and keys.
+/// The read-only services and features of a gateway process. They are rebuilt whenever the roster or the keys change.
 pub(crate) struct ReplicaView {
     pub(crate) features: Features,
     node: Node,

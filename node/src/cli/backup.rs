@@ -80,8 +80,8 @@ fn open(hub: &HubConfig) -> Result<Store, NodeError> {
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
 }
 
-/// Keeps this machine's fence, from which the node detects the restore. A hub on PostgreSQL is restored into the data directory,
-/// and migrated from there.
+/// Restores a backup. This machine's fence (the last signed checkpoint) is kept, so that the node detects the restore.
+/// A hub on PostgreSQL is restored into the data directory, and migrated from there.
 pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> NodeCommandResult {
     let directory = absolute(&arguments.directory)?;
     let name = match &arguments.name {
@@ -123,11 +123,8 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     if let Err(error) = cresset_attachments::backup::restore(&directory, &config.attachments_dir()) {
         let cause = error.with_causes();
-        let target = config.attachments_dir();
-        warnings.push(format!(
-            "not all attachments are restored: {cause}; copy the rest of attachments/ to {}",
-            target.display()
-        ));
+        let target = config.attachments_dir().display().to_string();
+        warnings.push(format!("not all attachments are restored: {cause}; copy the rest of attachments/ to {target}"));
     }
     // The backup's roster could belong to another consortium than its manifest claims.
     home.set_consortium(&consortium)?;

@@ -36,22 +36,15 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
     let mut settings = settings(&config, &detectors);
-    match crate::storage::check(&config.hub)?.as_slice() {
-        [] => settings.push(("storage.backend", "embedded".to_owned())),
-        databases => {
-            settings.push(("storage.backend", "postgres".to_owned()));
-            settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases.iter().cloned()));
-        }
-    }
+    let databases = crate::storage::check(&config.hub)?;
+    settings.push(("storage.backend", if databases.is_empty() { "embedded" } else { "postgres" }.to_owned()));
+    settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
-    settings.extend(
-        config
-            .matching
-            .iter()
-            .map(|it| ("matching", format!("answers up to {} values a day for each hub", it.per_day))),
-    );
+    if let Some(matching) = &config.matching {
+        settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
+    }
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
     let mut warnings = subject_claims(&config);
     warnings.extend(sources(&config, &mut settings));
@@ -67,7 +60,7 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     Ok(ExitCode::Ok)
 }
 
-/// The content of attachments is not in PostgreSQL, and each machine has its own data directory.
+/// Warns if a hub on PostgreSQL keeps attachments in its local data directory, which a standby on another machine cannot read.
 fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) -> Option<String> {
     (backend == BackendKind::Postgres && attachments.starts_with(data_dir)).then(|| {
         format!(

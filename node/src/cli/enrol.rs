@@ -111,11 +111,8 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let (country, jurisdiction) = (country(&arguments.country)?, country(jurisdiction)?);
     let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
-    let founding = arguments
-        .founding
-        .as_ref()
-        .map(|path| files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster))
-        .transpose()?;
+    let read = |path: &PathBuf| files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster);
+    let founding = arguments.founding.as_ref().map(read).transpose()?;
     let roster = founding.map(|bytes| current_roster(&consortium, &bytes, now)).transpose()?;
 
     let keys = key_stores::open(config)?;
@@ -178,15 +175,11 @@ fn known_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
     })
 }
 
-fn current_roster(
-    consortium: &ConsortiumId,
-    bytes: &[u8],
-    now: UnixSeconds,
-) -> Result<Arc<VerifiedRoster>, EnrolError> {
-    Ok(RosterChain::verify_file(consortium, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
+fn current_roster(id: &ConsortiumId, bytes: &[u8], now: UnixSeconds) -> Result<Arc<VerifiedRoster>, EnrolError> {
+    Ok(RosterChain::verify_file(id, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
 }
 
-/// An enrolled hub that asks for a new certificate keeps its recovery key, whose file is offline by now.
+/// The recovery key that the roster lists for this hub. A repeated request reuses it, because the key's file is kept offline.
 fn enrolled_recovery_key(home: &DataDir, now: UnixSeconds) -> Option<EncryptionPublicKey> {
     let me = home.manifest().ok()?.value().hub;
     let roster = home.chain(now, &Verifier).ok()?.effective();

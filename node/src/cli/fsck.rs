@@ -71,11 +71,8 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
     let path = config.hub.database_dir();
     if let Some(lease) = backend.lease() {
         let store = Store::open_postgres(lease, &path)?;
-        store.attach_data_keys(store.open_data_keys(
-            &config.hub.erase_dir(),
-            &*key_stores::open(config)?,
-            &wrapping_key()?,
-        )?);
+        let keys = store.open_data_keys(&config.hub.erase_dir(), &*key_stores::open(config)?, &wrapping_key()?)?;
+        store.attach_data_keys(keys);
         return Ok(answer(&store, &scope.look(&store, &progress)?));
     }
     let (keys, not_decrypted) = key_access(config)?;
@@ -84,10 +81,7 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
         let mut discarded = UnreadableCounts::default();
         if arguments.discard_unreadable {
             discarded = store.discard_unreadable()?;
-            repair
-                .left
-                .findings
-                .retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
+            repair.left.findings.retain(|it| !matches!(it.part, StorePart::Objects | StorePart::Rows("document")));
         }
         repair_answer(&store, &repair, discarded.objects + discarded.documents)
     } else {

@@ -258,12 +258,8 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Signer => return signer::run(),
         Command::Publish(arguments) => {
             let config = Config::load(config)?;
-            publish::commands::run(
-                &ControlClient::new(&config.api.socket),
-                arguments,
-                config.hub.publish.unread_text,
-                output,
-            )
+            let client = ControlClient::new(&config.api.socket);
+            publish::commands::run(&client, arguments, config.hub.publish.unread_text, output)
         }
         Command::Alert(command) => cresset_alerts::commands::run(&client(config)?, command, output),
         Command::Attachment(command) => cresset_attachments::commands::run(&client(config)?, command, output),

@@ -102,33 +102,31 @@ async fn serve(
             false => as_writer(&config, keys.clone(), &mut signals, pause, occasion).await,
         };
         occasion =
-            if matches!(end, Ok(NodeStopReason::LeaseLost(_))) { StandbyCause::LostLease } else { StandbyCause::Start };
+            if matches!(end, Ok(StopReason::LeaseLost(_))) { StandbyCause::LostLease } else { StandbyCause::Start };
         let end = match (end, before_reload.take()) {
             (Ok(end), _) => end,
             (Err(error), None) => return Err(error),
             (Err(error), Some(previous)) => {
-                tracing::error!(
-                    error = error.with_causes(),
-                    "the hub cannot start: going back to the previous configuration"
-                );
+                let error = error.with_causes();
+                tracing::error!(error, "the hub cannot start: going back to the previous configuration");
                 config = previous;
                 continue;
             }
         };
         match end {
-            NodeStopReason::Asked => return Ok(ExitCode::Ok),
-            NodeStopReason::Failed(error) => return Err(error),
-            NodeStopReason::Reload(next) => {
+            StopReason::Asked => return Ok(ExitCode::Ok),
+            StopReason::Failed(error) => return Err(error),
+            StopReason::Reload(next) => {
                 tracing::info!("reloading the configuration");
                 before_reload = Some(std::mem::replace(&mut config, *next));
             }
-            NodeStopReason::NextGeneration => {
+            StopReason::NextGeneration => {
                 tracing::info!("the roster lists the next generation of this log: starting with it")
             }
-            NodeStopReason::LeaseLost(reason) => {
+            StopReason::LeaseLost(reason) => {
                 tracing::warn!(reason, "this process is no longer the writer, and becomes a standby")
             }
-            NodeStopReason::DiskIsBack => {
+            StopReason::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: reopening the database");
                 // A bad sector soon fails again, so back off and serve the stored data in between.
                 let again = began.elapsed() < pause + REOPENED_IN_VAIN;
@@ -138,7 +136,7 @@ async fn serve(
     }
 }
 
-enum NodeStopReason {
+enum StopReason {
     Asked,
     Reload(Box<Config>),
     Failed(NodeError),
@@ -147,7 +145,7 @@ enum NodeStopReason {
     LeaseLost(String),
 }
 
-impl NodeStopReason {
+impl StopReason {
     fn after_signal(next: Option<Config>) -> Self {
         next.map_or(Self::Asked, |next| Self::Reload(Box::new(next)))
     }
@@ -160,41 +158,36 @@ async fn as_writer(
     signals: &mut Signals,
     reopen_pause: Duration,
     occasion: StandbyCause,
-) -> Result<NodeStopReason, NodeError> {
+) -> Result<StopReason, NodeError> {
     let (control, _socket_file) = socket::claim(&config.api.socket)?;
     monitored(config, async |role| {
         let backend = tokio::select! {
             biased;
             backend = standby::wait(&config.hub, &control, role, occasion) => backend?,
-            next = signals.next(config, "localhost") => return Ok(NodeStopReason::after_signal(next)),
+            next = signals.next(config, "localhost") => return Ok(StopReason::after_signal(next)),
         };
         let end = live(config, &backend, keys, control, role, signals, reopen_pause).await;
         let Some(lease) = backend.lease() else { return end };
         tokio::task::block_in_place(|| {
-            let lost = matches!(end, Err(_) | Ok(NodeStopReason::Failed(_)))
-                .then(|| lease.wait_lost(LEASE_VERDICT_WAIT))
-                .flatten();
+            let has_failed = matches!(end, Err(_) | Ok(StopReason::Failed(_)));
+            let lost = if has_failed { lease.wait_lost(LEASE_VERDICT_WAIT) } else { None };
             lease.release();
-            lost.map_or(end, |reason| Ok(NodeStopReason::LeaseLost(reason)))
+            lost.map_or(end, |reason| Ok(StopReason::LeaseLost(reason)))
         })
     })
     .await
 }
 
-async fn as_gateway(
-    config: &Config,
-    keys: Arc<dyn KeyStore>,
-    signals: &mut Signals,
-) -> Result<NodeStopReason, NodeError> {
-    monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(NodeStopReason::after_signal))
+async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Signals) -> Result<StopReason, NodeError> {
+    monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(StopReason::after_signal))
         .await
 }
 
 /// Serves the monitoring endpoints while `work` runs, including start-up and shutdown.
 async fn monitored(
     config: &Config,
-    work: impl AsyncFnOnce(&watch::Sender<ProcessRole>) -> Result<NodeStopReason, NodeError>,
-) -> Result<NodeStopReason, NodeError> {
+    work: impl AsyncFnOnce(&watch::Sender<ProcessRole>) -> Result<StopReason, NodeError>,
+) -> Result<StopReason, NodeError> {
     let address = config.metrics.listen;
     let listener = TcpListener::bind(address).await.map_err(|source| NodeError::Metrics { address, source })?;
     let (role, watched) = watch::channel(ProcessRole::Changing);
@@ -218,7 +211,7 @@ async fn live(
     role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
     reopen_pause: Duration,
-) -> Result<NodeStopReason, NodeError> {
+) -> Result<StopReason, NodeError> {
     let authority = config.timestamp_authority()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
     let WriterFrontends { features, console, https } = match open_features(config, &node) {
@@ -265,22 +258,21 @@ async fn live(
     let domain = domain(&features);
     // The features would keep the database open.
     drop(features);
-    servers.spawn(
-        stop.clone().run_until_cancelled_owned(follow_names(node.services.log.membership.changes())).map(|_| Ok(())),
-    );
+    let naming = follow_names(node.services.log.membership.changes());
+    servers.spawn(stop.clone().run_until_cancelled_owned(naming).map(|_| Ok(())));
     notify("READY=1");
     let end = tokio::select! {
-        next = signals.next(config, &domain) => NodeStopReason::after_signal(next),
-        reason = standby::lease_lost(backend) => NodeStopReason::LeaseLost(reason),
-        () = succession::listed(&node.services.lifecycle) => NodeStopReason::NextGeneration,
-        () = repair::wait_for_disk_recovery(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => NodeStopReason::DiskIsBack,
-        ended = node.services.tasks.failure() => NodeStopReason::Failed(NodeError::Task(ended)),
-        _ = servers.join_next() => NodeStopReason::Failed(NodeError::Runtime(io::Error::other("a listener ended"))),
+        next = signals.next(config, &domain) => StopReason::after_signal(next),
+        reason = standby::lease_lost(backend) => StopReason::LeaseLost(reason),
+        () = succession::listed(&node.services.lifecycle) => StopReason::NextGeneration,
+        () = repair::wait_for_disk_recovery(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => StopReason::DiskIsBack,
+        ended = node.services.tasks.failure() => StopReason::Failed(NodeError::Task(ended)),
+        _ = servers.join_next() => StopReason::Failed(NodeError::Runtime(io::Error::other("a listener ended"))),
     };
-    notify(if matches!(end, NodeStopReason::Asked | NodeStopReason::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
+    notify(if matches!(end, StopReason::Asked | StopReason::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(ProcessRole::Changing);
     stop.cancel();
-    let deadline = if matches!(end, NodeStopReason::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
+    let deadline = if matches!(end, StopReason::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
     https_handle.graceful_shutdown(Some(deadline));
     let drained = tokio::time::timeout(deadline, async { while servers.join_next().await.is_some() {} }).await;
     if drained.is_err() {
@@ -323,9 +315,8 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
     let listener = Listener::open(&config.national, folder, &domain(&features), features.context.hub.now())?;
-    let listener = listener
-        .map(|listener| storage::announce(&config.hub, &features.context, storage::NATIONAL, listener))
-        .transpose()?;
+    let announce = |listener| storage::announce(&config.hub, &features.context, storage::NATIONAL, listener);
+    let listener = listener.map(announce).transpose()?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })
 }

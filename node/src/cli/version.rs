@@ -24,10 +24,7 @@ pub(crate) fn run(output: Output) {
         schema: SCHEMA_VERSION,
         suite: Suite::Hybrid2026.name(),
     };
-    output.print(&version, |version| {
-        format!(
-            "cresset {} (protocol {} to {}, schema {}, suite {})\n",
-            version.version, version.protocol, version.protocol_max, version.schema, version.suite
-        )
+    output.print(&version, |VersionReport { version, protocol, protocol_max, schema, suite }| {
+        format!("cresset {version} (protocol {protocol} to {protocol_max}, schema {schema}, suite {suite})\n")
     });
 }

@@ -191,7 +191,7 @@ impl StateFileSet {
     }
 }
 
-/// The roster is removed first, so that the remains of an interrupted removal cannot start a node.
+/// The directories whose files are moved. The roster comes first, so that what an interrupted removal leaves cannot start a node.
 fn folders(config: &HubConfig, backend: &StorageBackend) -> [StateDirectory; 4] {
     [backend.roster(config), backend.national(config), backend.fence(config), backend.keys(config)]
 }

@@ -48,16 +48,13 @@ const fn hourly() -> u64 {
 
 impl TimestampConfig {
     /// Validates the settings. Nothing is sent yet.
-    pub(crate) fn authority(&self) -> Result<TimestampAuthorityClient, OutboundError> {
-        let egress = self.egress();
-        Ok(TimestampAuthorityClient {
-            remote: OutboundClient::for_signed_responses(&self.url, &egress)?,
-            every: self.every.max(1),
-        })
+    pub(crate) fn authority(&self) -> Result<AuthorityClient, OutboundError> {
+        let remote = OutboundClient::for_signed_responses(&self.url, &self.egress())?;
+        Ok(AuthorityClient { remote, every: self.every.max(1) })
     }
 }
 
-pub(crate) struct TimestampAuthorityClient {
+pub(crate) struct AuthorityClient {
     remote: OutboundClient,
     every: u64,
 }
@@ -65,7 +62,7 @@ pub(crate) struct TimestampAuthorityClient {
 /// The connector for `[timestamps]`, and the gateway that runs it.
 #[derive(Clone)]
 pub(crate) struct Timestamper {
-    authority: Arc<TimestampAuthorityClient>,
+    authority: Arc<AuthorityClient>,
     log: Arc<LocalLog>,
     store: Arc<Store>,
     status: Arc<TimestampStatus>,
@@ -75,7 +72,7 @@ pub(crate) struct Timestamper {
 
 impl Timestamper {
     pub(crate) fn new(
-        authority: TimestampAuthorityClient,
+        authority: AuthorityClient,
         log: Arc<LocalLog>,
         store: Arc<Store>,
         status: Arc<TimestampStatus>,
@@ -125,7 +122,7 @@ impl Connector for Timestamper {
     }
 }
 
-impl TimestampAuthorityClient {
+impl AuthorityClient {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
     async fn stamp(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
         let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };

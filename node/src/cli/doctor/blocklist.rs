@@ -9,8 +9,7 @@ const CHECK: &str = "blocklist";
 
 /// Reports nothing if the block lists are unused, or the running hub is too old to have the route.
 pub(super) fn check(client: &ControlClient) -> Vec<Finding> {
-    let answer: Result<BlockListStatus, _> = client.get(ROUTE);
-    let Ok(status) = answer else { return Vec::new() };
+    let Ok(status) = client.get::<BlockListStatus>(ROUTE) else { return Vec::new() };
     let waiting = status.sources.iter().filter(|source| source.waiting > 0);
     let mut findings =
         Vec::from_iter(waiting.map(|source| Finding::warn(CHECK, growth_finding(source), GROWTH_REMEDY)));

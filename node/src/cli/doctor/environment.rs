@@ -25,21 +25,15 @@ use crate::config::Config;
 
 pub(super) fn daemon(answer: &Result<StatusResponse, ClientError>) -> Finding {
     match answer {
-        Ok(status) if status.gate == SigningStatus::Open => Finding::ok(
-            "daemon",
-            format!("{} has run for {}, {} peers", status.hub, span(status.uptime_s), status.peers),
-        ),
-        Ok(status) => Finding::warn(
-            "daemon",
-            format!("does not sign: {}", status.gate),
-            "see its log; publishes are durable meanwhile",
-        ),
+        Ok(StatusResponse { gate: SigningStatus::Open, hub, uptime_s, peers, .. }) => {
+            Finding::ok("daemon", format!("{hub} has run for {}, {peers} peers", span(*uptime_s)))
+        }
+        Ok(StatusResponse { gate, .. }) => {
+            Finding::warn("daemon", format!("does not sign: {gate}"), "see its log; publishes are durable meanwhile")
+        }
         Err(ClientError::Unreachable { source, .. }) if source.kind() == std::io::ErrorKind::PermissionDenied => {
-            Finding::fail(
-                "daemon",
-                "this user may not use the control socket",
-                "ask to be added to the group `cresset`",
-            )
+            let remedy = "ask to be added to the group `cresset`";
+            Finding::fail("daemon", "this user may not use the control socket", remedy)
         }
         Err(ClientError::Unreachable { .. }) => {
             Finding::warn("daemon", "not running", "`systemctl start cresset`, or `cresset run` by hand")
@@ -75,13 +69,9 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusResponse>) -> Opt
     let is_embedded =
         config.hub.storage.backend == BackendKind::Embedded && config.hub.database_dir().join("CURRENT").exists();
     let is_lost = is_embedded && matches!(kek.try_exists(), Ok(false));
-    match status.map(of_status).and_then(unreadable::summary) {
+    let lost = is_lost.then(|| format!("{} is missing: stored objects cannot be read", kek.display()));
+    match status.map(of_status).and_then(unreadable::summary).or(lost) {
         Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
-        None if is_lost => Some(Finding::fail(
-            CHECK,
-            format!("{} is missing: stored objects cannot be read", kek.display()),
-            unreadable::REMEDY,
-        )),
         None => status.map(|_| Finding::ok(CHECK, "no stored object is known to be unreadable")),
     }
 }
@@ -91,26 +81,21 @@ pub(super) fn contributions(status: &StatusResponse) -> Option<Finding> {
     (status.contributions > 0).then(|| Finding::warn("contributions", words(), "`cresset contribution list`"))
 }
 
-/// A clock can only be compared with signed times: the roster's, and heads of other hubs when the daemon runs.
+/// Checks that the clock is not behind the signed times available: the roster's and, if the daemon runs, other hubs' checkpoints.
 pub(super) fn clock(home: &DataDir, client: &ControlClient, running: bool) -> Finding {
-    const SET: &str = "set the clock of this machine, and synchronise it with NTP";
+    let fail =
+        |finding: String| Finding::fail("clock", finding, "set the clock of this machine, and synchronise it with NTP");
     let now = system_clock()();
     let issued = home.chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
     if let Some(issued) = issued.filter(|issued| *issued > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)) {
-        return Finding::fail(
-            "clock",
-            format!("{}: the roster was issued later, at {}", time(now.0), time(issued)),
-            SET,
-        );
+        return fail(format!("{}: the roster was issued later, at {}", time(now.0), time(issued)));
     }
     let peers = running.then(|| client.get::<PeersResponse>("/v1/peers").ok()).flatten();
     let newest = peers.and_then(|answer| answer.peers.iter().filter_map(|peer| peer.head_time).max());
     match newest {
-        Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => Finding::fail(
-            "clock",
-            format!("a peer's latest checkpoint is dated {} in the future", span(newest - now.0)),
-            SET,
-        ),
+        Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => {
+            fail(format!("a peer's latest checkpoint is dated {} in the future", span(newest - now.0)))
+        }
         Some(_) => Finding::ok("clock", format!("{}, agrees with peers", time(now.0))),
         None => Finding::ok("clock", format!("{}, not before the roster; no peer to compare with", time(now.0))),
     }
@@ -118,21 +103,15 @@ pub(super) fn clock(home: &DataDir, client: &ControlClient, running: bool) -> Fi
 
 pub(super) fn disk(config: &Config) -> Finding {
     let place = existing(&config.hub.data_dir);
-    match rustix::fs::statvfs(&place) {
-        Err(error) => Finding::fail("disk", format!("{}: {error}", place.display()), "is data_dir right?"),
-        Ok(disk) => {
-            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            let words = format!("{} free at {}", bytes(free), place.display());
-            match free {
-                free if free < DISK_FAIL_BYTES => {
-                    Finding::fail("disk", words, "free disk space: a full disk stops the log")
-                }
-                free if free < DISK_WARN_BYTES => {
-                    Finding::warn("disk", words, "free disk space, or lower [storage] relay_bytes")
-                }
-                _ => Finding::ok("disk", words),
-            }
-        }
+    let free = match rustix::fs::statvfs(&place) {
+        Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
+        Err(error) => return Finding::fail("disk", format!("{}: {error}", place.display()), "is data_dir right?"),
+    };
+    let words = format!("{} free at {}", bytes(free), place.display());
+    match free {
+        0..DISK_FAIL_BYTES => Finding::fail("disk", words, "free disk space: a full disk stops the log"),
+        _ if free < DISK_WARN_BYTES => Finding::warn("disk", words, "free disk space, or lower [storage] relay_bytes"),
+        _ => Finding::ok("disk", words),
     }
 }
 

@@ -6,10 +6,8 @@ use cresset_token::TokenCheck as Finding;
 
 /// Runs the tests through the running hub, which has the network access.
 pub(super) fn check(client: &ControlClient) -> Vec<Finding> {
-    let answer: Result<ConnectorList, _> = client.get("/v1/misp");
-    answer
-        .map(|answer| answer.servers.iter().flat_map(|server| of_server(client, server)).collect())
-        .unwrap_or_default()
+    let Ok(list) = client.get::<ConnectorList>("/v1/misp") else { return Vec::new() };
+    list.servers.iter().flat_map(|server| of_server(client, server)).collect()
 }
 
 fn of_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {

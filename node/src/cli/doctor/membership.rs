@@ -20,9 +20,8 @@ const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with t
 const SOON_SECONDS: u64 = 30 * 86_400;
 
 pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
-    let consortium = match home.consortium() {
-        Ok(consortium) => consortium,
-        Err(_) => return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")],
+    let Ok(consortium) = home.consortium() else {
+        return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")];
     };
     let now = system_clock()();
     let mut findings = vec![Finding::ok("consortium", consortium.to_string())];
@@ -91,7 +90,7 @@ fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
     }
 }
 
-/// Hubs without an endpoint on the networks that this one is on.
+/// Warns about hubs that this hub cannot dial, because none of their endpoints is on one of its `networks`.
 fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
     let me = home.manifest().ok()?.value().hub;
     let is_out_of_reach = |hub: &&HubEntry| hub.id != me && select(&hub.endpoints, networks).is_empty();

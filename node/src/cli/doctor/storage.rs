@@ -4,7 +4,7 @@ use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::TokenCheck as Finding;
 
 use crate::config::Config;
-use crate::storage::{self, StorageError};
+use crate::storage;
 
 const CHECK: &str = "database";
 
@@ -14,9 +14,8 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
         true => Finding::warn(CHECK, status, "with single_server, acknowledged writes are lost if that server is lost"),
         false => Finding::ok(CHECK, status),
     };
-    storage::check(&config.hub).map_or_else(|error| vec![failure(&error)], |all| all.into_iter().map(judge).collect())
-}
-
-fn failure(error: &StorageError) -> Finding {
-    Finding::fail(CHECK, error.problem().one_line(), "see docs/guides/high-availability.md")
+    match storage::check(&config.hub) {
+        Ok(databases) => databases.into_iter().map(judge).collect(),
+        Err(error) => vec![Finding::fail(CHECK, error.problem().one_line(), "see docs/guides/high-availability.md")],
+    }
 }

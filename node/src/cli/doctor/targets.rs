@@ -15,7 +15,7 @@ pub(super) fn check(target: &TargetStatus) -> Finding {
     };
     let check = if target.direction == ConnectorDirection::Push { "delivery" } else { "source" };
     match warning(target) {
-        // No recent file, a gap or a rejected file does not stop the transfer.
+        // A transfer keeps running when files are late, missing or rejected, so those are only warnings.
         Some(warning) if is_transfer && target.failing_since.is_none() => Finding::warn(check, warning, remedy),
         Some(warning) => Finding::fail(check, warning, remedy),
         None => Finding::ok(check, format!("{} `{}`: {}", target.kind, target.name, target::target(target))),

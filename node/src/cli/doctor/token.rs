@@ -23,13 +23,9 @@ const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
 pub(super) fn check(config: &Config, home: &DataDir) -> Vec<Finding> {
-    let where_ = match &config.hub.keys {
-        KeyStoreConfig::File(file) => format!("key files in {}", file.directory.display()),
-        KeyStoreConfig::Pkcs11(token) => format!("token with {}", token.token),
-    };
-    let mut findings = match &config.hub.keys {
-        KeyStoreConfig::File(_) => Vec::new(),
-        KeyStoreConfig::Pkcs11(token) => complaints(token),
+    let (where_, mut findings) = match &config.hub.keys {
+        KeyStoreConfig::File(file) => (format!("key files in {}", file.directory.display()), Vec::new()),
+        KeyStoreConfig::Pkcs11(token) => (format!("token with {}", token.token), complaints(token)),
     };
     let stores = match KeyStores::open(config, cresset_token::open) {
         Ok(stores) => stores,
@@ -73,7 +69,7 @@ fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -
     }
 }
 
-/// Expired keys are destroyed, so every key that remains on the former token is still needed.
+/// Lists what the former token is still needed for. Every key on it counts, because the hub destroys keys when they expire.
 fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Result<Vec<&'static str>, KeyStoreError> {
     let mut needed = Vec::new();
     if !tls_keys(former)?.is_empty() {
@@ -163,36 +159,26 @@ fn signing(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     let held = authentication_keys(keys).unwrap_or_default();
     let name = held.first().map_or(&names.authentication, |(name, _)| name);
     let start = Instant::now();
-    match keys.sign_ml_dsa_65(name, PROBE) {
-        Err(error) => Finding::fail("signing", error.to_string(), remedy(&error)),
-        Ok(_) => {
-            let took = start.elapsed();
-            let finding = format!("an ML-DSA-65 signature takes {} ms", took.as_millis());
-            if took > SIGN_SLOW {
-                Finding::warn("signing", finding, "publishes wait this long at least; is the token far away or busy?")
-            } else {
-                Finding::ok("signing", finding)
-            }
-        }
+    if let Err(error) = keys.sign_ml_dsa_65(name, PROBE) {
+        return Finding::fail("signing", error.to_string(), remedy(&error));
     }
+    let took = start.elapsed();
+    let finding = format!("an ML-DSA-65 signature takes {} ms", took.as_millis());
+    let remedy = "publishes wait this long at least; is the token far away or busy?";
+    if took > SIGN_SLOW { Finding::warn("signing", finding, remedy) } else { Finding::ok("signing", finding) }
 }
 
 fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
+    const CHECK: &str = "encryption keys";
     match home.encryption_keys(keys, &names.wrapping) {
-        Ok(held) if held.is_empty() => {
-            Finding::fail("encryption keys", "none yet", "`cresset enrol request` makes the first one")
-        }
-        Ok(held) => Finding::ok("encryption keys", format!("{} unwrapped", held.len())),
+        Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset enrol request` makes the first one"),
+        Ok(held) => Finding::ok(CHECK, format!("{} unwrapped", held.len())),
         Err(DataDirError::KeyStore(error)) => Finding::fail(
-            "encryption keys",
+            CHECK,
             error.to_string(),
             "they were wrapped by another token; without that token, envelopes to this hub cannot be decrypted",
         ),
-        Err(error) => Finding::fail(
-            "encryption keys",
-            error.to_string(),
-            "docs/reference/data-directory.md says what can be done",
-        ),
+        Err(error) => Finding::fail(CHECK, error.to_string(), "docs/reference/data-directory.md says what can be done"),
     }
 }
 

@@ -27,9 +27,9 @@ const LEASE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum StandbyCause {
-    /// With a new configuration: an unsafe database or a wrong password is an error.
+    /// The process has started or reloaded. A wrong password, or a database that could lose writes, is fatal.
     Start,
-    /// After it was the writer: a failover can make a database look unsafe for a moment.
+    /// The process was the writer. Database errors are retried, because a failover causes them briefly.
     LostLease,
 }
 
@@ -126,15 +126,13 @@ fn refuse_requests(
 }
 
 async fn refusal(State(role): State<watch::Receiver<ProcessRole>>) -> (StatusCode, Json<ApiErrorBody>) {
-    let (reason, hint) = match &*role.borrow() {
+    let current = role.borrow().clone();
+    let (reason, hint) = match &current {
         ProcessRole::Standby { fault: Some(fault) } => {
-            (fault.message.clone(), fault.hint.clone().unwrap_or_else(|| "see this process's log".to_owned()))
+            (&*fault.message, fault.hint.as_deref().unwrap_or("see this process's log"))
         }
-        _ => (
-            "another process is the writer".to_owned(),
-            "run the command on the machine whose /readyz says ok".to_owned(),
-        ),
+        _ => ("another process is the writer", "run the command on the machine whose /readyz says ok"),
     };
     let error = format!("this process is a standby: {reason}");
-    (StatusCode::SERVICE_UNAVAILABLE, Json(ApiErrorBody { code: ErrorCode::Standby, error, hint: Some(hint) }))
+    (StatusCode::SERVICE_UNAVAILABLE, Json(ApiErrorBody { code: ErrorCode::Standby, error, hint: Some(hint.into()) }))
 }
