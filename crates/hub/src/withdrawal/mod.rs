@@ -15,7 +15,7 @@ mod journaled;
 mod legal_hold;
 mod mass;
 mod order;
-mod recall;
+mod record;
 mod rows;
 mod suppress;
 #[cfg(test)]
@@ -45,7 +45,7 @@ pub(crate) use imported::drop_reimported_copies;
 pub(crate) use journaled::finish_unapplied;
 pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
-pub use recall::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
+pub use record::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
 pub use too_wide::withdraw_too_wide;
 pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
 

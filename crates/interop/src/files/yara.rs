@@ -3,8 +3,8 @@
 //! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
 
 mod cut;
+mod error;
 mod modules;
-mod refusal;
 mod regex;
 mod strings;
 mod tokens;

@@ -23,7 +23,7 @@ mod mailbox;
 mod name;
 mod plain;
 mod refang;
-mod sought;
+mod search_value;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -45,7 +45,7 @@ pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use refang::join_defanged;
 pub(crate) use refang::{is_invisible, join_value, unwrapped};
-pub use sought::{KeyRange, SearchValue};
+pub use search_value::{KeyRange, SearchValue};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
 pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};

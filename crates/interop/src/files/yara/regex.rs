@@ -4,7 +4,7 @@ use boreal_parser::regex::{Node, Regex, RepetitionKind, RepetitionRange};
 use regex_syntax::ast::parse::ParserBuilder;
 use regex_syntax::hir::translate::TranslatorBuilder;
 
-use super::refusal::{ensure, refusal};
+use super::error::{ensure, refusal};
 use crate::files::part::RuleError;
 
 /// The longest jump in YARA's regular expression bytecode.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use boreal_parser::hex_string::Token as HexToken;
 use boreal_parser::rule::{VariableDeclaration, VariableDeclarationValue, VariableModifiers};
 
-use super::refusal::{ensure, refusal};
+use super::error::{ensure, refusal};
 use super::regex::{self, CODE_BYTES_MAX, CompiledSize};
 use super::tokens::{Token, tokens};
 use crate::files::part::RuleError;

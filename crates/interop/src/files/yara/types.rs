@@ -5,7 +5,7 @@ use boreal_parser::expression::{
     VariableSet,
 };
 
-use super::refusal::{ensure, refusal};
+use super::error::{ensure, refusal};
 use super::{modules, regex, words};
 use crate::files::part::RuleError;
 use crate::labelling::printable;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use boreal_parser::rule::Rule;
 
-use super::refusal::{ensure, refusal};
+use super::error::{ensure, refusal};
 use super::tokens::{Token, YaraTokenKind};
 use crate::files::part::RuleError;
 use crate::labelling::printable;
