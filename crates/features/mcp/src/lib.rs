@@ -5,10 +5,10 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod answer;
 mod arguments;
 mod gateway;
 mod reading;
+mod response;
 mod server;
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
 use tokio::time::Instant;
 
-use crate::answer;
+use crate::response;
 use crate::tools::{McpTool, TOOLS};
 
 const INSTRUCTIONS: &str = "This server reads the threat intelligence that a national cyber hub holds: MISP events, STIX, CSAF \
@@ -43,9 +43,9 @@ impl McpRequestHandler {
             pad_search(started).await;
         }
         match outcome {
-            Ok(Some(result)) => Ok(answer::success(&result)),
-            Ok(None) => Ok(answer::not_found()),
-            Err(AnalysisError::Query(error)) => Ok(answer::invalid(&error)),
+            Ok(Some(result)) => Ok(response::success(&result)),
+            Ok(None) => Ok(response::not_found()),
+            Err(AnalysisError::Query(error)) => Ok(response::invalid(&error)),
             Err(error) => Err(error.into()),
         }
     }

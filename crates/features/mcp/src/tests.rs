@@ -17,7 +17,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use crate::McpGateway;
-use crate::answer::RESULT_BYTES_MAX;
+use crate::response::RESULT_BYTES_MAX;
 
 const ORIGIN: &str = "https://chat.cert.example";
 const SHARED: &str = "lure.heron-mail.org";

@@ -14,7 +14,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 
-use super::answer::SightingTally;
+use super::response::SightingTally;
 use super::subject::ProfileSubject;
 
 #[derive(Default)]

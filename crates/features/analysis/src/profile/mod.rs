@@ -2,8 +2,8 @@
 //!
 //! A profile covers only the newest objects, which bounds its cost. Limits count only objects that are visible to the reader.
 
-mod answer;
 mod evidence;
+mod response;
 mod seen_with;
 mod subject;
 
@@ -18,8 +18,8 @@ use cresset_interop::benign::{BenignCategory, BenignReason};
 use cresset_interop::observable::CveId;
 use cresset_provenance::StoreError;
 
-pub use self::answer::{DayTally, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally, SubjectProfile};
 use self::evidence::ProfileEvidence;
+pub use self::response::{DayTally, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally, SubjectProfile};
 use self::seen_with::Cooccurrences;
 pub use self::subject::ProfileRequest;
 use self::subject::ProfileSubject;

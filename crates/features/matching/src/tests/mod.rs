@@ -2,7 +2,7 @@
 
 mod offers;
 mod queries;
-mod refusals;
+mod rejections;
 mod vectors;
 
 use std::ops::Deref;
