@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
-use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::limits::{pad_latency, padded_search};
 use cresset_gateway::{Caller, HttpError, HubFeature, read_as};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::error::ServiceError;
@@ -199,11 +199,9 @@ async fn read<T: Serialize + Send + 'static>(
     caller: Caller,
     work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply {
-    let started = Instant::now();
     let access = alerts.access.clone();
-    let found = read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?)).await;
-    pad_search(started).await;
-    Ok(Json(found?).into_response())
+    let found = read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?));
+    Ok(Json(padded_search(found).await?).into_response())
 }
 
 async fn write<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply

@@ -3,6 +3,7 @@
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, ReadGrant, Reader, VisibleObject};
 use cresset_hub::catalog::{source_name, title};
+use cresset_interop::alert::tlp_label;
 use cresset_interop::fields::labels;
 use cresset_interop::short_name;
 use cresset_protocol::ids::Country;
@@ -137,20 +138,4 @@ fn first_tags(mut tags: Vec<String>) -> Vec<String> {
     tags.dedup();
     tags.truncate(TAGS_MAX);
     tags
-}
-
-/// Serialises a TLP label in FIRST's notation.
-mod tlp_label {
-    use cresset_protocol::object::marking::Tlp;
-    use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(tlp: &Tlp, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(tlp.label())
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
-        let label = String::deserialize(deserializer)?;
-        Tlp::ALL.into_iter().find(|tlp| tlp.label() == label).ok_or_else(|| D::Error::custom("expected a TLP label"))
-    }
 }

@@ -11,13 +11,12 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, R
 use axum::response::{Html, IntoResponse, Response};
 use axum::{Json, Router};
 use cresset_cli::period::{self, Period};
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as};
 use cresset_hub::access::Reader;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
-use tokio::time::Instant;
 use utoipa::IntoParams;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -146,13 +145,10 @@ async fn feed(
     let since =
         since.ok_or_else(|| HttpError::bad_request(format!("`since` is invalid: expected {}.", period::FORMS)))?;
     let selection = ConcernSelection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
-    let started = Instant::now();
     let access = concerns.access.clone();
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
-    let found = read_as(&access, caller, OUTPUT, read).await;
-    pad_search(started).await;
-    let found = found?;
+    let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
     let headers = [
         ("cache-control", "no-store".to_owned()),
         ("x-tlp", strictest(&found).label().to_owned()),
@@ -184,13 +180,10 @@ async fn page(
     let organisation = caller.organisation.name.clone();
     let assets = caller.assets.iter().flat_map(|assets| assets.entries()).map(ToString::to_string).collect();
     let selection = ConcernSelection { since: 0, cursor, limit: PAGE_ITEMS };
-    let started = Instant::now();
     let access = concerns.access.clone();
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.newest(reader, &account, &selection)?);
-    let found = read_as(&access, caller, OUTPUT, read).await;
-    pad_search(started).await;
-    let found = found?;
+    let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
     // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
     let tlp = strictest(&found).max(Tlp::Green).label();
     let page = ConstituentFeedPage { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };

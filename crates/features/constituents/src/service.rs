@@ -3,11 +3,11 @@
 use std::sync::{Arc, Weak};
 
 use cresset_analysis::exploited::ExploitedListStore;
+use cresset_api::reading::internal_principal;
 use cresset_gateway::accounts::{Account, AccountIndex, Accounts};
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{AccessService, AccountId, OutputTarget, Principal, Reader};
+use cresset_hub::access::{AccessService, AccountId, OutputTarget, Reader};
 use cresset_policy::{Client, ClientKind};
-use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 
 use crate::matcher::AssetMatcher;
@@ -55,9 +55,7 @@ impl ConcernService {
 
     /// Reads as a person of the hub's own organisation who is not cleared for TLP:RED.
     pub fn operator(&self) -> Reader<'_> {
-        let account = AccountId::of_connector("concerns");
-        let client = Client::new(ClientKind::Person);
-        let principal = Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None };
+        let principal = internal_principal("concerns", Client::new(ClientKind::Person));
         self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 

@@ -26,7 +26,7 @@ use axum::http::HeaderValue;
 use axum::http::header::IF_NONE_MATCH;
 use axum::http::request::Parts;
 use axum::response::Response;
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, HttpError, read_as};
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_hub::publish::submit::options;
@@ -35,7 +35,6 @@ use cresset_interop::blocklist::{BlockListSyntax, KINDS};
 use cresset_policy::ExportSurface;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
-use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use self::list::BlockListFilter;
@@ -134,7 +133,6 @@ async fn serve(lists: Lists, wanted: BlockListRequest, syntax: BlockListSyntax) 
     let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
     // No comments in the text list by default, because clients may treat every line as a value.
     let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
-    let started = Instant::now();
     let access = lists.context.access.clone();
     let filter = BlockListFilter { syntax, ..filter };
     let response = read_as(&access, caller, OutputTarget::machine(surface, CarriedMarkings::None), move |reader| {
@@ -143,7 +141,5 @@ async fn serve(lists: Lists, wanted: BlockListRequest, syntax: BlockListSyntax) 
         Ok(BlockListResponse { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now: lists.now() }
             .respond())
     });
-    let response = response.await;
-    pad_search(started).await;
-    response
+    padded_search(response).await
 }

@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::limits::{pad_latency, padded_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, Reader, VisibleObject};
 use cresset_interop::files::{FileKind, file_of};
@@ -36,10 +36,7 @@ pub(crate) struct ListedFile {
     (status = 200, description = "The files, sorted by format and UUID.", body = Vec<ListedFile>)
 ))]
 pub(crate) async fn list(context: State<GatewayContext>, caller: Caller) -> Result<Json<Vec<ListedFile>>, HttpError> {
-    let started = Instant::now();
-    let files = read_as(&context.access, caller, OUTPUT, listed).await;
-    pad_search(started).await;
-    files.map(Json)
+    padded_search(read_as(&context.access, caller, OUTPUT, listed)).await.map(Json)
 }
 
 fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {

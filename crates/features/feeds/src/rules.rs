@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
 use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
 use cresset_hub::publish::submit::options;
@@ -19,7 +19,6 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 use serde::Deserialize;
-use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use crate::files::OUTPUT;
@@ -97,11 +96,9 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let ceiling = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
-    let started = Instant::now();
     let access = context.access.clone();
-    let written = read_as(&access, caller, OUTPUT, move |reader| write(&context, reader, kind, set, ceiling)).await;
-    pad_search(started).await;
-    let (text, strictest) = written?;
+    let written = read_as(&access, caller, OUTPUT, move |reader| write(&context, reader, kind, set, ceiling));
+    let (text, strictest) = padded_search(written).await?;
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];
     Ok((headers, [("x-tlp", strictest.label())], text).into_response())
 }

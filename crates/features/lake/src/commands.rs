@@ -46,10 +46,7 @@ pub fn run(client: &ControlClient, command: &LakeCommand, output: Output) -> Com
         }
         LakeCommand::Status => {
             let list: LakeList = client.get("/v1/lake")?;
-            output.finish(&list, |list| match list.lakes.is_empty() {
-                true => "No lake is configured. Add a [[lake]] section to the configuration.\n".to_owned(),
-                false => list.lakes.iter().map(status).collect::<Vec<_>>().join("\n"),
-            })
+            output.finish(&list, |list| target::list(&list.lakes, status, "lake", "lake"))
         }
     }
 }

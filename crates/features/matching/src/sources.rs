@@ -4,15 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use cresset_api::reading::internal_principal;
 use cresset_gateway::connector::AccountPin;
-use cresset_hub::access::{AccountId, CarriedMarkings, ObjectHandle, OutputTarget, Principal, Query, Reader};
+use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::of_unit_in;
-use cresset_policy::{Client, ClientKind, ExportSurface};
+use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::{ObjectKind, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::UnitRole;
@@ -45,9 +46,7 @@ impl MatchingService {
         let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::None);
         let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
         let Some(setting) = setting else {
-            let account = AccountId::of_connector("matching");
-            let client = Client::new(ClientKind::Organisation);
-            return Ok(reader(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }));
+            return Ok(reader(internal_principal("matching", Client::ORGANISATION)));
         };
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
         let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };

@@ -29,12 +29,7 @@ pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> C
     match command {
         NotifyCommand::Status => {
             let list: ChannelList = client.get("/v1/notify")?;
-            output.finish(&list, |list| match list.channels.is_empty() {
-                true => {
-                    "No notification channel is configured. Add a [[notify]] section to the configuration.\n".to_owned()
-                }
-                false => list.channels.iter().map(text).collect::<Vec<_>>().join("\n"),
-            })
+            output.finish(&list, |list| target::list(&list.channels, text, "notification channel", "notify"))
         }
         NotifyCommand::Test { name } => {
             let path = format!("/v1/notify/{}/test", percent_encode(name));

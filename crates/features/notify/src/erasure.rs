@@ -15,9 +15,7 @@ impl GatewayData for Notifier {
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for slot in &self.channels {
             let name = &slot.configured.name;
-            let stored =
-                self.changes.get(name)?.and_then(|row| serde_json::from_slice::<SubscriptionOverride>(&row).ok());
-            let Some(mut stored) = stored else { continue };
+            let Some(mut stored) = self.changes.get_json::<SubscriptionOverride>(name)? else { continue };
             let subscription = &mut stored.subscription;
             if !subscription.watch.iter().any(|value| needle.is_in(value))
                 || !visit(SubjectDataItem::new("watch list of channel", name, None).keeping_rest(true))?

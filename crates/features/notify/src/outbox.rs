@@ -62,7 +62,7 @@ impl Outbox {
 
     /// Reads a state row. An unreadable row also gives `None`, which resets its collector.
     pub(crate) fn state<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
-        Ok(self.rows.get(name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+        self.rows.get_json(name)
     }
 
     /// Writes a row that a crash may lose.

@@ -29,7 +29,7 @@ impl ChannelSlot {
         rows: KeyValueStore,
         changes: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let stored = changes.get(&configured.name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let stored = changes.get_json(&configured.name)?;
         let changed = stored.and_then(|SubscriptionOverride { subscription, change }| {
             let config = configured.subscribed_to(subscription);
             let config = config.inspect_err(|error| tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows"));

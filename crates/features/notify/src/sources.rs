@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, MessageEntry};
+use cresset_api::reading::internal_principal;
 use cresset_constituents::ConcernService;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{
-    AccessService, AccountId, AuthorisedView, CarriedMarkings, OutputTarget, Principal, Reader, SearchTerm, TermMatcher,
+    AccessService, AuthorisedView, CarriedMarkings, OutputTarget, Principal, Reader, SearchTerm, TermMatcher,
 };
 use cresset_hub::error::ServiceError;
 use cresset_interop::observable::SearchValue;
@@ -48,7 +49,6 @@ impl SourcesFactory {
             true => cresset_alerts::AlertAuthor::outside().principal().client,
             false => Client::new(ClientKind::Person),
         };
-        let account = AccountId::of_connector(&format!("notify/{}", config.name));
         ChannelSources {
             hub: self.context.hub.clone(),
             access: self.context.access.clone(),
@@ -57,7 +57,7 @@ impl SourcesFactory {
             conditions: self.conditions.clone(),
             watched: config.watch.clone(),
             terms: config.watch.iter().map(|value| terms(value)).collect(),
-            principal: Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None },
+            principal: internal_principal(&format!("notify/{}", config.name), client),
             alive: Arc::default(),
         }
     }

@@ -22,10 +22,7 @@ pub enum SiemCommand {
 pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> CommandResult {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;
-    output.finish(&list, |list| match list.streams.is_empty() {
-        true => "No SIEM is configured. Add a [[siem]] section to the configuration.\n".to_owned(),
-        false => list.streams.iter().map(text).collect::<Vec<_>>().join("\n"),
-    })
+    output.finish(&list, |list| target::list(&list.streams, text, "SIEM", "siem"))
 }
 
 fn text(stream: &StreamStatus) -> String {

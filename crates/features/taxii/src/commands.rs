@@ -31,10 +31,7 @@ pub fn run(client: &ControlClient, command: &TaxiiCommand, output: Output) -> Co
     match command {
         TaxiiCommand::Status => {
             let list: SourceList = client.get("/v1/taxii")?;
-            output.finish(&list, |list| match list.sources.is_empty() {
-                true => "No TAXII server is configured. Add a [[taxii]] section to the configuration.\n".to_owned(),
-                false => list.sources.iter().map(text).collect::<Vec<_>>().join("\n"),
-            })
+            output.finish(&list, |list| target::list(&list.sources, text, "TAXII server", "taxii"))
         }
         TaxiiCommand::Poll { name, from_start } => {
             let path = format!("/v1/taxii/{}/poll", percent_encode(name));

@@ -49,7 +49,7 @@ pub fn principal_of(context: &GatewayContext, account: Option<&str>) -> Result<P
     account.map_or_else(operator, |name| account_named(context, name))
 }
 
-/// The identity under which a command reads when it has no account. `name` determines its id in the access log.
+/// The identity under which a command or feature reads when it has no account. `name` determines its id in the access log.
 pub fn internal_principal(name: &str, client: Client) -> Principal {
     Principal { account: AccountId::of_connector(name), organisation: ObjectUuid([0; 16]), client, assets: None }
 }

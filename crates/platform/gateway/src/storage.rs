@@ -7,6 +7,7 @@ use cresset_hub::startup::HubServices;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use cresset_provenance::{Prefetch, Store, StoreError};
+use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 /// Creates storage handles, each limited to one declared [`Dataset`].
@@ -98,6 +99,11 @@ impl KeyValueStore {
     /// Reads a value.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.cursors.cursor(&format!("{}{name}", self.prefix))
+    }
+
+    /// Reads a JSON value. A value that cannot be parsed counts as absent.
+    pub fn get_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
+        Ok(self.get(name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 
     /// A hint that these values are about to be read.

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
-use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::limits::{pad_latency, padded_search};
 use cresset_gateway::{Caller, HttpError, read_as};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_protocol::ids::ObjectUuid;
@@ -60,14 +60,11 @@ async fn list(
     let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     let about = page.about.as_deref().map(uuid).transpose()?;
     let limit = page.limit.unwrap_or(LISTED).min(LISTED_MAX);
-    let started = Instant::now();
     let selection = AttachmentSelection { about, skip: page.offset.unwrap_or(0), limit };
     let listed = read(&routes, caller, move |attachments, reader| {
         Ok(attachments.list(reader, selection)?.into_iter().map(|one| summary(attachments, reader, one)).collect())
     });
-    let listed = listed.await;
-    pad_search(started).await;
-    listed.map(Json)
+    padded_search(listed).await.map(Json)
 }
 
 /// One attachment, with the progress of its fetch.

@@ -12,7 +12,7 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::limits::{pad_latency, padded_search};
 use cresset_gateway::{Caller, HttpError, read_as};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader, SearchTerm};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -86,14 +86,11 @@ async fn search(
     }
     let terms: Vec<_> =
         [cve, product].iter().flatten().map(|text| vec![SearchTerm::Value(SearchValue::read(text))]).collect();
-    let started = Instant::now();
     let response = read(provider, Some(caller), move |_, catalogue| {
         let entries = if terms.is_empty() { catalogue.all()? } else { catalogue.matching(terms)? };
         Ok(Json(listings::feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries)).into_response())
     });
-    let response = response.await;
-    pad_search(started).await;
-    response
+    padded_search(response).await
 }
 
 /// A file of the CSAF provider, as this account may see it.

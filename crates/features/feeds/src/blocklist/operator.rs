@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, Reader, RemovedVersion};
+use cresset_api::reading::internal_principal;
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader, RemovedVersion};
 use cresset_hub::error::ServiceError;
 use cresset_interop::blocklist::BlockListForm;
 use cresset_policy::{Client, ExportSurface};
@@ -199,9 +200,7 @@ impl BlockLists {
     }
 
     fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
-        let account = AccountId::of_connector("block lists");
-        let organisation = ObjectUuid([0; 16]);
-        let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
+        let principal = internal_principal("block lists", Client::ORGANISATION);
         let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
         self.context.access.reader(principal, output, request)
     }

@@ -162,7 +162,7 @@ impl Poller {
     /// Its progress and last error.
     pub fn status(&self) -> Result<SourceStatus, StoreError> {
         let SourceConfig { name, url, every, .. } = &self.config;
-        let stored = self.states.get(name)?.and_then(|row| serde_json::from_slice::<PollState>(&row).ok());
+        let stored = self.states.get_json::<PollState>(name)?;
         // Discard the stored position if the URL has changed.
         let state = stored.filter(|state| state.url == *url);
         let state = state.unwrap_or_else(|| PollState { url: url.clone(), ..PollState::default() });

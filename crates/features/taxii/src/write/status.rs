@@ -72,8 +72,7 @@ impl TaxiiStatusStore {
     }
 
     pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>> {
-        let row = self.rows.get(&format!("{RECEIPTS}{account}/{id}"))?;
-        row.and_then(|row| serde_json::from_slice(&row).ok()).map(|receipt| self.status(id, receipt)).transpose()
+        self.rows.get_json(&format!("{RECEIPTS}{account}/{id}"))?.map(|receipt| self.status(id, receipt)).transpose()
     }
 
     /// Removes one batch of expired statuses.

@@ -1,5 +1,6 @@
 //! Determines what may currently be sent, from the roster, the account and operator actions.
 
+use cresset_api::reading::internal_principal;
 use cresset_federation::{Partner, PartnerLinkKind, Partners, ReceivingHub};
 use cresset_gateway::accounts::AccountIndex;
 use cresset_gateway::connector::{AccountPin, AccountPinError};
@@ -8,7 +9,6 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::text::time;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::RosterChain;
 
 use super::config::ExportConfig;
@@ -115,7 +115,5 @@ impl PermissionInputs<'_> {
 }
 
 fn nobody() -> Principal {
-    let account = AccountId::of_connector("a transfer");
-    let client = Client::new(ClientKind::Anyone);
-    Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }
+    internal_principal("a transfer", Client::new(ClientKind::Anyone))
 }

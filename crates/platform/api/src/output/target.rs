@@ -16,6 +16,14 @@ pub fn target(target: &TargetStatus) -> String {
     format!("{state}{} waiting, {last}", target.backlog)
 }
 
+/// Renders the status of each connector, or names the configuration `section` to add if there is none.
+pub fn list<T>(connectors: &[T], text: impl Fn(&T) -> String, what: &str, section: &str) -> String {
+    if connectors.is_empty() {
+        return format!("No {what} is configured. Add a [[{section}]] section to the configuration.\n");
+    }
+    connectors.iter().map(text).collect::<Vec<_>>().join("\n")
+}
+
 /// The rows `error` and `hint` of a connector's status.
 pub fn problem_rows(problem: Option<&Problem>) -> Vec<(&'static str, String)> {
     let Some(Problem { message, hint }) = problem else { return Vec::new() };

@@ -8,7 +8,7 @@ mod responses;
 mod semaphores;
 
 pub(crate) use connections::ConnectionLimit;
-pub use padding::{pad_latency, pad_search};
+pub use padding::{pad_latency, pad_search, padded_search};
 pub(crate) use prefix::client_prefix;
 pub(crate) use rate::{RateLimit, quota};
 pub(crate) use responses::ResponseLimit;

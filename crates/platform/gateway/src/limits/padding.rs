@@ -18,6 +18,14 @@ pub async fn pad_search(started: Instant) {
     sleep_until(started + padded(started.elapsed(), SEARCH_STEP)).await;
 }
 
+/// Runs a search, then pads its duration with [`pad_search`], whether it succeeded or failed.
+pub async fn padded_search<T>(search: impl Future<Output = T>) -> T {
+    let started = Instant::now();
+    let result = search.await;
+    pad_search(started).await;
+    result
+}
+
 fn padded(elapsed: Duration, step: Duration) -> Duration {
     let steps = elapsed.as_millis() / step.as_millis() + 1;
     step * u32::try_from(steps).unwrap_or(u32::MAX)

@@ -2,11 +2,10 @@
 
 use axum::response::Response;
 use cresset_gateway::GatewayContext;
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::padded_search;
 use cresset_hub::access::Reader;
 use cresset_ui::{FormFields, PageError, Viewer, file_response};
 use serde::Serialize;
-use tokio::time::Instant;
 
 use crate::error::{AnalysisError, QueryError};
 use crate::export::{ResultExportFormat, output};
@@ -24,7 +23,6 @@ pub(super) async fn ask<T: Send + 'static>(
 ) -> Result<Result<T, QueryError>, PageError> {
     let context = viewer.context().clone();
     let with_red = form.has("red", "yes");
-    let started = Instant::now();
     let answer = viewer.read_for(output(export(form)), move |reader| {
         match question(&context, &if with_red { reader.clone() } else { reader.without_red() }) {
             Ok(answer) => Ok(Ok(answer)),
@@ -32,9 +30,7 @@ pub(super) async fn ask<T: Send + 'static>(
             Err(AnalysisError::Store(error)) => Err(error.into()),
         }
     });
-    let answer = answer.await;
-    pad_search(started).await;
-    answer
+    padded_search(answer).await
 }
 
 pub(super) fn reject(form: &mut FormFields, field: &str, fault: &QueryError) {
