@@ -124,11 +124,8 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
             first.form.rule_type = rule_type;
             first.pattern = if first.text == plain { String::new() } else { plain };
         } else {
-            values.push(BlockListValue {
-                text: plain,
-                pattern: String::new(),
-                form: BlockListForm { rule_type, ..BlockListForm::NONE },
-            });
+            let form = BlockListForm { rule_type, ..BlockListForm::NONE };
+            values.push(BlockListValue { text: plain, pattern: String::new(), form });
         }
     }
     values
@@ -176,20 +173,16 @@ impl BlockListSyntax {
         }
     }
 
-    /// The entries for a view's detection indicators. Unlike a hub, which uses [`values`], this applies no guard and no scores.
+    /// The entries for an object's detection indicators, without the built-in benign lists and scores that a hub applies.
     pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<BlockListEntry> {
         let mut entries = Vec::new();
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
             let is_harmless = is_false_positive(&indicator, warnings);
             let tlp = listed_tlp(&indicator);
             let valid_until = indicator.valid_until;
-            let entry = |(kind, lines): (_, String)| BlockListEntry {
-                kind,
-                tlp,
-                valid_until,
-                lines: (!is_harmless).then(|| lines.into()),
-            };
-            entries.extend(self.lines(&indicator).into_iter().map(entry));
+            for (kind, lines) in self.lines(&indicator) {
+                entries.push(BlockListEntry { kind, tlp, valid_until, lines: (!is_harmless).then(|| lines.into()) });
+            }
         }
         entries
     }
@@ -232,17 +225,9 @@ fn kind_of(value: &Observable) -> Option<&'static str> {
     })
 }
 
-fn network_of(value: &Observable) -> Option<IpNet> {
-    match without_port(value) {
-        Observable::Address(address) => Some(address.into()),
-        Observable::Network(network) => Some(network.trunc()),
-        _ => None,
-    }
-}
-
 /// Whether the value is a local or reserved address, or a very wide network.
 fn is_harmless(value: &Observable) -> bool {
-    network_of(value).is_some_and(|network| match network.network() {
+    without_port(value).network().is_some_and(|network| match network.network() {
         IpAddr::V4(first) => {
             let is_local =
                 first.is_private() || first.is_link_local() || matches!(first.octets(), [0 | 127 | 224.., ..]);

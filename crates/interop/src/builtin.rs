@@ -42,17 +42,11 @@ pub fn category(media_type: &str) -> FormatCategory {
 }
 
 /// [`Formats::rebuild`] with the built-in formats.
-///
-/// # Errors
-/// As [`Formats::rebuild`].
 pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     Formats::default().rebuild(view)
 }
 
 /// [`Formats::check`] with the built-in formats.
-///
-/// # Errors
-/// As [`Formats::check`].
 pub fn check(view: &VerifiedView) -> Result<(), RebuildError> {
     Formats::default().check(view)
 }

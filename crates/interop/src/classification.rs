@@ -4,7 +4,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 
 /// The role of the reported host (IntelMQ's `source.*`), by `classification.type` (Reference Security Incident Taxonomy).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReportedHostRole {
+pub(crate) enum HostRole {
     /// A machine that attacks others.
     Attacker,
     /// A server or name that victims are led to.
@@ -17,7 +17,7 @@ pub(crate) enum ReportedHostRole {
     Unknown,
 }
 
-impl ReportedHostRole {
+impl HostRole {
     /// `None` for a type that IntelMQ does not have.
     pub(crate) fn of(classification: &str) -> Option<Self> {
         Some(match classification {

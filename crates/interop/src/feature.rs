@@ -46,7 +46,7 @@ pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(CorrelationFeature, Co
         .collect()
 }
 
-/// The value of an indicator and its parts, such as the host of a URL, without free text and without coarser forms.
+/// An indicator's value and its parts, such as the host of a URL. Omits free text and generalised values.
 pub fn stated_values(schema: &dyn Schema, unit: &Unit) -> impl Iterator<Item = Observable> + use<> {
     let values = values_in(schema, unit).next().map(|value| of_typed_value(schema.value_type(unit), &value));
     values.into_iter().flatten().filter(|value| !matches!(value, Observable::Text(_)))

@@ -149,7 +149,7 @@ fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (F
     stated(schema, unit).filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
 }
 
-/// The fields that the author of a unit stated.
+/// A unit's fields without those that the hub generated: generalised values and random keys.
 fn stated<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = &'u Attribute> {
     unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !schema.is_random(field))
 }

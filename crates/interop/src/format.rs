@@ -7,6 +7,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{NoRoles, Schema};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
@@ -125,7 +126,7 @@ pub trait Format {
         fields.filter(|(_, field)| self.schema().roles(unit, field).is_empty()).map(|(at, _)| at).collect()
     }
 
-    /// Whether the [signs](crate::signs) in a unit are about the whole document, as those in a header or a disclaimer are.
+    /// Whether a [restriction](crate::signs) written in this unit covers the whole document, as one in a disclaimer does.
     fn speaks_for_document(&self, _unit: &Unit) -> bool {
         false
     }
@@ -139,7 +140,7 @@ pub trait Format {
     /// What [`Format::rebuild`] cannot carry over from this view.
     fn losses(&self, view: &VerifiedView) -> Vec<Loss>;
 
-    /// The roles of this format's fields. By default there are none, so nothing is indexed and an obligation removes every field.
+    /// The roles of this format's fields. By default there are none: nothing is indexed, and any redaction removes all fields.
     fn schema(&self) -> &dyn Schema {
         &NoRoles
     }
@@ -214,23 +215,9 @@ pub trait Format {
     /// # Errors
     /// As [`Format::parse`].
     fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
-        let container = Unit {
-            kind: UnitKind::Container,
-            type_name: "superseded".to_owned(),
-            uuid: Some(uuid),
-            marking: marking.clone(),
-            attributes: Vec::new(),
-        };
-        Ok(CtiObject {
-            uuid,
-            version,
-            media_type: self.media_type().to_owned(),
-            kind: ObjectKind::Intelligence,
-            source: None,
-            marking: marking.clone(),
-            units: vec![container].into(),
-            native_digest: NATIVE.digest(&[b"superseded", &uuid.0, &version.0.to_be_bytes()]),
-        })
+        let container = Unit { uuid: Some(uuid), ..new_unit(UnitKind::Container, "superseded", marking) };
+        let object = new_object(self.media_type(), uuid, version, marking.clone(), vec![container].into(), &[]);
+        Ok(CtiObject { native_digest: NATIVE.digest(&[b"superseded", &uuid.0, &version.0.to_be_bytes()]), ..object })
     }
 
     /// Parses a document of exactly one object and drops the warnings.
@@ -256,6 +243,25 @@ pub trait Format {
 pub fn short_name(media_type: &str) -> &str {
     let subtype = media_type.split_once('/').map_or(media_type, |(_, subtype)| subtype);
     subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype)
+}
+
+/// An intelligence object without a named source, parsed from the document `native`.
+pub(crate) fn new_object(
+    media_type: &str,
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    marking: Marking,
+    units: Units,
+    native: &[u8],
+) -> CtiObject {
+    let media_type = media_type.to_owned();
+    let native_digest = NATIVE.digest(&[native]);
+    CtiObject { uuid, version, media_type, kind: ObjectKind::Intelligence, source: None, marking, units, native_digest }
+}
+
+/// A unit without a UUID or fields.
+pub(crate) fn new_unit(kind: UnitKind, type_name: &str, marking: &Marking) -> Unit {
+    Unit { kind, type_name: type_name.to_owned(), uuid: None, marking: marking.clone(), attributes: Vec::new() }
 }
 
 pub(crate) fn check_media_type(view: &VerifiedView, expected: &str) -> Result<(), RebuildError> {

@@ -116,12 +116,7 @@ impl Formats {
         columns: &[ColumnChoice],
         bytes_max: usize,
     ) -> Result<DocumentWithLayout<'_>, IntakeError> {
-        self.import_with_options(
-            file,
-            about,
-            &ListOptions { columns: columns.to_vec(), ..ListOptions::default() },
-            bytes_max,
-        )
+        self.import_with_options(file, about, &ListOptions { columns: columns.to_vec(), encoding: None }, bytes_max)
     }
 
     /// Like [`Formats::import`], with options for a list.
@@ -138,20 +133,14 @@ impl Formats {
         let columns = list.columns.as_slice();
         let title = about.title.or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
-            return Err(IntakeError::new(
-                format!("the title must have 1 to {TITLE_CHARS_MAX} characters"),
-                "change `--title`",
-            ));
+            let cause = format!("the title must have 1 to {TITLE_CHARS_MAX} characters");
+            return Err(IntakeError::new(cause, "change `--title`"));
         }
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
-        let options = list::ListReadOptions {
-            title,
-            file_name: about.file_name.unwrap_or_default(),
-            columns,
-            encoding: list.encoding,
-        };
+        let file_name = about.file_name.unwrap_or_default();
+        let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding };
         let is_list = about.format.is_some_and(|name| name.eq_ignore_ascii_case(LIST));
         let (format, text) = match about.format {
             Some(_) if is_list && list::is_container(&file) => return of_list(list::read(&file, options)?),
@@ -159,10 +148,8 @@ impl Formats {
             None if list::is_container(&file) => return as_list(&file, options, true),
             Some(name) => {
                 let format = self.named(name).ok_or_else(|| self.unknown(name))?;
-                (
-                    format,
-                    if format.media_type() == FileKind::File.media_type() { file } else { decode(file, bytes_max)? },
-                )
+                let is_signed_file = format.media_type() == FileKind::File.media_type();
+                (format, if is_signed_file { file } else { decode(file, bytes_max)? })
             }
             None => {
                 refuse_known_binaries(&file)?;
@@ -234,13 +221,9 @@ impl Formats {
         let is_prefixed = !prefix.trim_ascii().is_empty() && FileSample::of(rest).object().is_some();
         let name =
             || self.recognise(rest).map(|format| format.name()).or_else(|| list::has_records(rest).then_some("n6"));
-        match is_prefixed.then(name).flatten() {
-            Some(name) => {
-                let cause = format!("unexpected text before a JSON document of the format `{name}`");
-                Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
-            }
-            None => Ok(()),
-        }
+        let Some(name) = is_prefixed.then(name).flatten() else { return Ok(()) };
+        let cause = format!("unexpected text before a JSON document of the format `{name}`");
+        Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
     }
 
     /// Tries unrecognised JSON or XML as MISP, and reports MISP's error unless the input is clearly another format.
@@ -250,10 +233,8 @@ impl Formats {
                 let names =
                     self.names().filter(|name| !["sightings", "attachment", "sigma", "yara", "file"].contains(name));
                 let cause = format!("it is JSON, but of none of the formats {}", names.collect::<Vec<_>>().join(", "));
-                Err(IntakeError::new(
-                    cause,
-                    "`--format NAME` shows what that format misses; `--format file` shares it unchanged",
-                ))
+                let hint = "`--format NAME` shows what that format misses; `--format file` shares it unchanged";
+                Err(IntakeError::new(cause, hint))
             }
             Err(error) if text.trim_ascii_start().starts_with(b"<") => {
                 let hint =
@@ -277,12 +258,8 @@ fn as_list(
     }
     let list = list::read(text, options)?;
     let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
-    if may_be_prose
-        && list.understood > 0
-        && list.understood < list.other_lines
-        && !(may_be_report && list.has_evident_value)
-    {
-        let found = list.understood;
+    let found = list.understood;
+    if may_be_prose && (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value) {
         let all = list.understood + list.other_lines;
         let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
@@ -303,10 +280,8 @@ fn of_list(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeErro
         return Err(IntakeError::new(cause, hint));
     }
     let ImportedList { event, notes, layout, text, .. } = list;
-    Ok((
-        ImportedDocument { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) },
-        Some(layout),
-    ))
+    let imported = ImportedDocument { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) };
+    Ok((imported, Some(layout)))
 }
 
 /// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.

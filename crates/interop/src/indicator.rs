@@ -11,9 +11,8 @@ use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::fields::{seconds, text};
+use crate::fields::{by_key, seconds, text};
 use crate::format::INTELMQ_MEDIA_TYPE;
-use crate::json::keys;
 use crate::misp::server::{Fields, is_true};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::moment::{in_seconds, timestamp};
@@ -77,12 +76,8 @@ pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl It
 
 /// The MISP object or IntelMQ event that a unit is, or is in.
 fn place_of(unit: &Unit) -> Option<&PathStep> {
-    let mut steps = unit.attributes.first()?.path.iter().skip_while(|step| !is_list_of_elements(step));
-    steps.nth(1)
-}
-
-fn is_list_of_elements(step: &PathStep) -> bool {
-    matches!(step, PathStep::Key(key) if matches!(key.as_str(), "Object" | "events"))
+    let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if matches!(key.as_str(), "Object" | "events"));
+    unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }
 
 /// The times that a unit states under the keys of MISP and IntelMQ.
@@ -114,10 +109,7 @@ impl IndicatorTimes {
 
 /// The time under the first of these keys that has one.
 fn time_under(unit: &Unit, names: &[&str]) -> Option<u64> {
-    names.iter().find_map(|name| {
-        let field = unit.attributes.iter().find(|field| keys(field).next_back() == Some(*name))?;
-        seconds(&text(field)?)
-    })
+    names.iter().find_map(|name| seconds(&text(by_key(unit, name)?)?))
 }
 
 impl Indicator {

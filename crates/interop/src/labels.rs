@@ -23,15 +23,12 @@ pub fn read_labels(native: &[u8]) -> Result<Vec<MarkedDocument>, ParseError> {
         return intelmq::read_lines(native).map(|one| vec![one]);
     }
     let document = json::parse(native)?;
-    if csaf::is_csaf(&document) {
-        csaf::read_document(&document).map(|one| vec![one])
-    } else if stix::is_stix(&document) {
-        stix::read_document(&document).map(|one| vec![one])
-    } else if iep::is_policy(&document) {
-        iep::read_document(&document).map(|one| vec![one])
-    } else if intelmq::is_intelmq(&document) {
-        intelmq::read_document(&document).map(|one| vec![one])
-    } else {
-        misp::read_labels(&document)
-    }
+    let marked = match &document {
+        it if csaf::is_csaf(it) => csaf::read_document(it)?,
+        it if stix::is_stix(it) => stix::read_document(it)?,
+        it if iep::is_policy(it) => iep::read_document(it)?,
+        it if intelmq::is_intelmq(it) => intelmq::read_document(it)?,
+        it => return misp::read_labels(it),
+    };
+    Ok(vec![marked])
 }

@@ -61,7 +61,7 @@ pub fn in_seconds(mut time: u64) -> u64 {
     time
 }
 
-/// Without an offset it is UTC. Times before 1970 count as 0.
+/// Parses ISO 8601 into POSIX seconds, in UTC unless it has an offset. Times before 1970 give 0.
 fn from_iso(text: &str) -> Option<u64> {
     let local = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
     let moment = text.parse::<Timestamp>().ok().or_else(local)?;

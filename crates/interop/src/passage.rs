@@ -11,7 +11,7 @@ use std::cell::OnceCell;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use crate::fields::text;
+use crate::fields::{by_key, text};
 use crate::json::keys;
 
 pub use self::PassageKind as Place; // former name
@@ -62,7 +62,7 @@ pub enum TopicKind {
 
 /// Caches lookups of a unit's other fields, since a unit can have a long list of texts that need them.
 #[derive(Default)]
-struct SiblingFieldCache<'u> {
+struct SiblingFields<'u> {
     galaxy: OnceCell<Option<TopicKind>>,
     has_category: OnceCell<bool>,
     technique_id: OnceCell<Option<Cow<'u, str>>>,
@@ -107,7 +107,7 @@ impl TopicKind {
 /// The passages of a unit, in the order of its fields. A deleted element has none.
 pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
     let mut found = Vec::new();
-    let siblings = SiblingFieldCache::default();
+    let siblings = SiblingFields::default();
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
         // Skip the most common fields early, because looking up their roles would dominate the cost.
@@ -148,7 +148,7 @@ pub(crate) fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
 
 fn place_of(
     unit: &Unit,
-    siblings: &SiblingFieldCache<'_>,
+    siblings: &SiblingFields<'_>,
     field: &Attribute,
     key: &str,
     roles: FieldRoles,
@@ -174,8 +174,7 @@ fn place_of(
         "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
         "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
-            let kind =
-                *siblings.galaxy.get_or_init(|| text_of(unit, "type").and_then(|galaxy| kind_of_galaxy(&galaxy)));
+            let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(by_key(unit, "type")?)?));
             Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
         }
         "malware.name" => Some(PassageKind::Topic(TopicKind::Malware)),
@@ -188,12 +187,12 @@ fn place_of(
 /// Only names and free text are passages. Addresses, hashes and the like are covered by value search.
 fn place_of_value(
     unit: &Unit,
-    siblings: &SiblingFieldCache<'_>,
+    siblings: &SiblingFields<'_>,
     field: &Attribute,
     roles: FieldRoles,
 ) -> Option<PassageKind> {
     // An advisory repeats a product for each version and build.
-    let has_category = || *siblings.has_category.get_or_init(|| text_of(unit, "category").is_some());
+    let has_category = || *siblings.has_category.get_or_init(|| by_key(unit, "category").and_then(text).is_some());
     let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
     Some(match unit.type_name.as_str() {
@@ -224,12 +223,7 @@ fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<PassageKind>
 }
 
 /// Appends a technique's id to its name, since STIX stores them separately.
-fn with_id<'u>(
-    unit: &'u Unit,
-    siblings: &SiblingFieldCache<'u>,
-    place: PassageKind,
-    name: Cow<'u, str>,
-) -> Cow<'u, str> {
+fn with_id<'u>(unit: &'u Unit, siblings: &SiblingFields<'u>, place: PassageKind, name: Cow<'u, str>) -> Cow<'u, str> {
     if place != PassageKind::Topic(TopicKind::Technique) {
         return name;
     }
@@ -241,10 +235,6 @@ fn with_id<'u>(
         Some(id) if !name.contains(id) => format!("{name} - {id}").into(),
         _ => name,
     }
-}
-
-fn text_of<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
-    unit.attributes.iter().find(|field| keys(field).next_back() == Some(key)).and_then(text)
 }
 
 #[cfg(test)]

@@ -55,11 +55,8 @@ impl Formats {
     /// The first format that recognises a decoded file.
     pub fn recognise(&self, text: &[u8]) -> Option<&(dyn Format + Send + Sync)> {
         // Fast path: a MISP event can have hundreds of megabytes, and its first key identifies it.
-        if text
-            .trim_ascii_start()
-            .strip_prefix(b"{")
-            .is_some_and(|rest| rest.trim_ascii_start().starts_with(b"\"Event\""))
-        {
+        let inside = text.trim_ascii_start().strip_prefix(b"{");
+        if inside.is_some_and(|rest| rest.trim_ascii_start().starts_with(b"\"Event\"")) {
             return self.get(MispFormat.media_type()).ok();
         }
         let sample = FileSample::of(text);

@@ -1,9 +1,10 @@
 //! The sectors that an object names. Taxonomies, galaxies and STIX each have words of their own for them.
 
-use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use crate::fields::{text, texts};
+use crate::json::keys;
 
 /// Beginnings of words in a sector's name. The first row that matches counts, so "waste water" precedes "water" and "waste".
 const WORDS: [(&str, &[&str]); 19] = [
@@ -84,8 +85,7 @@ impl Sectors {
 }
 
 fn is_sector(field: &Attribute) -> bool {
-    let key = field.path.iter().rev().find_map(|step| if let PathStep::Key(key) = step { Some(key) } else { None });
-    key.is_some_and(|key| key == "sector" || key == "sectors")
+    matches!(keys(field).next_back(), Some("sector" | "sectors"))
 }
 
 #[cfg(test)]

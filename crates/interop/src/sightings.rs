@@ -15,16 +15,18 @@
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{HandlingRules, Marking};
 use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_object,
+    new_unit,
 };
-use crate::json::DocumentBuilder;
+use crate::json::{DocumentBuilder, quoted};
+use crate::labelling::no_limits;
 
 /// Media type of batches.
 pub const SIGHTINGS_MEDIA_TYPE: &str = "application/vnd.cresset.sightings+json";
@@ -128,53 +130,28 @@ pub struct MarkedSighting {
 /// Creates a batch. `exercise` applies to all of it, since exercise data is never mixed with real data.
 pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
     // The container reveals only that a batch exists.
-    let empty = HandlingRules { pap: Pap::Clear, exercise, ..HandlingRules::new(Tlp::Clear) };
+    let empty = HandlingRules { exercise, ..no_limits() };
     let marking = Marking::stated(empty).expect("it has no list or text that could be too long");
     let key = |name: &str| PathStep::Key(name.into());
     let text = |path: Vec<PathStep>, text: String| Attribute { path, value: format!("\"{text}\"") };
-    let container = Unit {
-        kind: UnitKind::Container,
-        type_name: "sightings".to_owned(),
-        uuid: Some(uuid),
-        marking: marking.clone(),
-        attributes: vec![text(vec![key("uuid")], uuid.hyphenated()), text(vec![key("timestamp")], made.0.to_string())],
-    };
+    let attributes = vec![text(vec![key("uuid")], uuid.hyphenated()), text(vec![key("timestamp")], made.0.to_string())];
+    let container = Unit { uuid: Some(uuid), attributes, ..new_unit(UnitKind::Container, "sightings", &marking) };
     let unit = |MarkedSighting { sighting, is_passed_on, marking }: &MarkedSighting| {
         let field =
             |(name, value): (&str, String)| text(vec![key(LIST), PathStep::Uuid(sighting.uuid.0), key(name)], value);
-        Unit {
-            kind: UnitKind::Other,
-            type_name: "sighting".to_owned(),
-            uuid: Some(sighting.uuid),
-            marking: marking.clone(),
-            attributes: fields(sighting)
-                .into_iter()
-                .chain(is_passed_on.then(|| (PASSED_ON, "1".to_owned())))
-                .map(field)
-                .collect(),
-        }
+        let passed_on = is_passed_on.then(|| (PASSED_ON, "1".to_owned()));
+        let attributes = fields(sighting).into_iter().chain(passed_on).map(field).collect();
+        Unit { uuid: Some(sighting.uuid), attributes, ..new_unit(UnitKind::Other, "sighting", marking) }
     };
     let units: Units = std::iter::once(container).chain(sightings.iter().map(unit)).collect();
     let native = document(&units).unwrap_or_default();
-    CtiObject {
-        uuid,
-        version: ObjectVersion(made.0),
-        media_type: SIGHTINGS_MEDIA_TYPE.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source: None,
-        marking,
-        units,
-        native_digest: NATIVE.digest(&[&native]),
-    }
+    new_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(made.0), marking, units, &native)
 }
 
 /// Makes a batch without sightings, whose container has a title and these further text fields. Hubs that do not know them ignore them.
 pub fn notice(uuid: ObjectUuid, made: UnixSeconds, title: &str, fields: &[(&str, &str)]) -> CtiObject {
     let empty = batch(uuid, made, false, &[]);
-    let field = |&(key, text): &(&str, &str)| Attribute {
-        path: vec![PathStep::Key(key.into())],
-        value: serde_json::Value::from(text).to_string(),
-    };
+    let field = |&(key, text): &(&str, &str)| Attribute { path: vec![PathStep::Key(key.into())], value: quoted(text) };
     let extend = |mut container: Unit| {
         container.attributes.extend([("info", title)].iter().chain(fields).map(field));
         container
@@ -248,6 +225,7 @@ fn document(units: &Units) -> Result<Vec<u8>, RebuildError> {
 mod tests {
 
     use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+    use cresset_protocol::object::marking::Tlp;
     use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
     use cresset_protocol::object::view;
     use cresset_protocol::suite::Suite;

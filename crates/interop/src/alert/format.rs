@@ -1,8 +1,7 @@
 //! Splits alerts and messages into units. A sensor's asset and imagery are separate units, since they may need stricter markings.
 
-use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
@@ -15,7 +14,7 @@ use super::message::Message;
 use super::schema::AlertSchema;
 use super::validate::FieldErrors;
 use crate::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_object,
 };
 use crate::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::json::{self, Step, UnitSpec};
@@ -178,7 +177,7 @@ fn parse(
     let uuid = ObjectUuid::parse_hyphenated(id).map_err(|_| ParseError::NoUuid(name))?;
     let marking = Marking::stated(handling)?;
     let container = UnitSpec::new(UnitKind::Container, name, marking.clone()).with_uuid(uuid);
-    // The detectors would otherwise hold back the position together with a link that names an internal host.
+    // Make `asset` and `imagery` separate units, so that an internal host name in them does not hold back the position.
     let units = json::cut(&json::parse(native)?, container, |place, _| {
         Ok(match place {
             [Step::Key("sensor"), Step::Key(key @ ("asset" | "imagery"))] => {
@@ -187,16 +186,7 @@ fn parse(
             _ => None,
         })
     })?;
-    let object = CtiObject {
-        uuid,
-        version: ObjectVersion(version),
-        media_type: media_type.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source: None,
-        marking,
-        units,
-        native_digest: NATIVE.digest(&[native]),
-    };
+    let object = new_object(media_type, uuid, ObjectVersion(version), marking, units, native);
     Ok(vec![ParsedObject { object, warnings: Vec::new() }])
 }
 

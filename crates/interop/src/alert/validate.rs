@@ -51,9 +51,6 @@ impl FieldErrors {
     }
 
     /// Returns `Ok` if there are no errors.
-    ///
-    /// # Errors
-    /// Returns `self` if it is not empty.
     pub fn into_result(self) -> Result<(), Self> {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }

@@ -118,9 +118,6 @@ pub mod tlp_label {
     use serde::{Deserialize, Deserializer, Serializer};
 
     /// Writes the label.
-    ///
-    /// # Errors
-    /// Fails if the serializer fails.
     pub fn serialize<S: Serializer>(tlp: &Tlp, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(tlp.label())
     }

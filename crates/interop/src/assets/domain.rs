@@ -20,7 +20,7 @@ pub(super) fn read(text: &str) -> Result<String, String> {
     Ok(name.to_string())
 }
 
-/// Whether a name has one holder, unlike `pc7.corp.local`. Names for documentation and tests count as public.
+/// Whether a name has a public top-level domain, unlike `pc7.corp.local`. `.example` and `.test` count as public.
 pub(super) fn is_public(name: &DomainName) -> bool {
     let name = name.as_str();
     name.ends_with(".example")

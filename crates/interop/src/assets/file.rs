@@ -25,11 +25,9 @@ pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
         };
         for (column, (kind, text)) in (1..).zip(entries) {
             let Some(kind) = kind else { continue };
-            assets.extend(Asset::read_list(kind, &text).map_err(|error| {
-                let mut error = IntakeError::new(error.to_string(), "correct or remove the entry");
-                error.position = Some(Position { line: *line, column });
-                error
-            })?);
+            let position = Some(Position { line: *line, column });
+            let invalid = |cause| IntakeError { cause, position, hint: "correct or remove the entry" };
+            assets.extend(Asset::read_list(kind, &text).map_err(|error| invalid(error.to_string()))?);
         }
     }
     Ok(assets.into_iter().collect())

@@ -11,7 +11,6 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 use cresset_protocol::object::view::VerifiedView;
-use ipnet::IpNet;
 
 use super::{AddressRange, Assets, domain};
 use crate::fields::{text, texts};
@@ -51,7 +50,7 @@ struct VictimUnit {
     identifiers: Vec<Observable>,
     /// All enclosing elements if the unit has identifiers; otherwise the element whose result it inherits, if any.
     elements: Vec<usize>,
-    /// The unit's exposure if its element has victims both inside and outside the assets.
+    /// How much of the unit is shown if its element also lists victims of other organisations.
     if_mixed: UnitVisibility,
 }
 
@@ -170,16 +169,14 @@ fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observab
         values.extend(intelmq::endpoint(unit));
     }
     let has_holder = |value: &Observable| match value {
-        Observable::Address(address) => AddressRange::from(IpNet::from(*address)).is_public(),
-        Observable::Network(network) => AddressRange::from(*network).is_public(),
         Observable::Domain(name) => domain::is_public(name),
         Observable::AutonomousSystem(_) => true,
-        _ => false,
+        other => other.network().is_some_and(|network| AddressRange::from(network).is_public()),
     };
     values.into_iter().filter(has_holder).collect()
 }
 
-/// Exposure in an element with victims of several organisations: each still needs the element's structure and handling labels.
+/// How much of a unit is shown if its element has victims of several organisations: only structure and handling labels.
 fn if_mixed(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
     let is_handling =
         |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);

@@ -1,6 +1,5 @@
 //! Splits a manifest into a container, which holds the key, and searchable units. All share one marking.
 
-use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking};
@@ -12,7 +11,7 @@ use serde_json::Value;
 use super::key::{ContentKey, without_key};
 use super::manifest::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use super::schema::{ABOUT, AttachmentSchema, FILE_NAME};
-use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_object};
 use crate::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::json::{self, DerivedUnit, Step, UnitSpec};
 
@@ -78,17 +77,9 @@ impl Format for AttachmentFormat {
                 _ => None,
             })
         })?;
-        let object = CtiObject {
-            uuid: manifest.id,
-            version: VERSION,
-            media_type: ATTACHMENT_MEDIA_TYPE.to_owned(),
-            kind: if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence },
-            source: None,
-            marking,
-            units,
-            native_digest: NATIVE.digest(&[native]),
-        };
-        Ok(vec![ParsedObject { object, warnings: vec![Warning::ContentNotInspected] }])
+        let kind = if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence };
+        let object = new_object(ATTACHMENT_MEDIA_TYPE, manifest.id, VERSION, marking, units, native);
+        Ok(vec![ParsedObject { object: CtiObject { kind, ..object }, warnings: vec![Warning::ContentNotInspected] }])
     }
 
     /// Applies the strictest marking to all units: a restriction on the title or name also restricts the content.

@@ -43,7 +43,7 @@ impl Manifest {
     pub fn document(&self, key: &ContentKey) -> serde_json::Value {
         let mut document = serde_json::to_value(self).unwrap_or_default();
         if let Some(members) = document.as_object_mut() {
-            members.insert(KEY.to_owned(), digest::text(&key.0).into());
+            members.insert(KEY.to_owned(), data_encoding::HEXLOWER.encode(&key.0).into());
         }
         document
     }

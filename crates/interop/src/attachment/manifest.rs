@@ -156,7 +156,7 @@ impl Manifest {
         faults
     }
 
-    /// Policy may have removed fields.
+    /// Validates a received manifest. Its title, name and hash may be missing, because policy can remove them.
     pub(super) fn is_valid_as_received(&self) -> bool {
         self.description.faults_as_received().0.is_empty() && self.content_faults().0.is_empty()
     }
@@ -179,16 +179,12 @@ pub(super) mod digest {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(crate) fn text(bytes: &[u8; 32]) -> String {
-        HEXLOWER.encode(bytes)
-    }
-
     pub(crate) fn parse(text: &str) -> Option<[u8; 32]> {
         HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
     }
 
     pub(super) fn serialize<S: Serializer>(bytes: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&text(bytes))
+        serializer.serialize_str(&HEXLOWER.encode(bytes))
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {

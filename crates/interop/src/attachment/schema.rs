@@ -8,10 +8,10 @@ use crate::json::keys;
 
 /// Type of the unit with the file's name.
 pub(super) const FILE_NAME: &str = "filename";
-/// Type of the unit that has the UUID of the object that a manifest is about.
+/// Type of the unit that links the attachment to another object, such as an alert.
 pub(super) const ABOUT: &str = "about";
 
-/// The key has no role, so every obligation that changes content withholds it: the content cannot be redacted.
+/// The decryption key has no role, so it is withheld whenever policy demands any redaction: the file itself cannot be redacted.
 pub(super) struct AttachmentSchema;
 
 impl Schema for AttachmentSchema {

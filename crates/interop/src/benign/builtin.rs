@@ -32,7 +32,7 @@ pub(super) static BUILT_IN: LazyLock<GuardIndex> = LazyLock::new(|| {
     index(&[CURATED, SHARED, &unpacked])
 });
 
-/// The sites of the member states. Unlike popular hosts, they do not stop a warning list from guarding their URLs.
+/// Government, bank and CERT sites. They are kept out of `BUILT_IN`, so that warning lists can also protect their URLs.
 pub(super) static NATIONAL: LazyLock<GuardIndex> = LazyLock::new(|| index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
 
 /// The raw data, hashed into the guard's cache key.

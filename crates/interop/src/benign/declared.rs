@@ -55,16 +55,11 @@ impl SiteChecker {
     }
 
     /// Checks the next site.
-    ///
-    /// # Errors
-    /// The rule or limit that it breaks.
     pub fn check(&mut self, site: &Observable) -> Result<(), SiteError> {
         count(&mut self.sites, SITES_MAX, "sites")?;
         match site {
             Observable::Domain(name) => self.domain(name.as_str()),
-            Observable::Address(address) => self.network((*address).into()),
-            Observable::Network(network) => self.network(*network),
-            _ => Err(SiteError::NotASite),
+            other => self.network(other.network().ok_or(SiteError::NotASite)?),
         }
     }
 
@@ -123,7 +118,7 @@ impl RefusedSites {
         Self(index.finish())
     }
 
-    /// Whether `site` equals, is inside or contains a refused site. Accepting it would then guard the refused value.
+    /// Whether `site` equals, is inside or contains a refused site, so that accepting it would keep that one off block lists.
     pub fn overlaps(&self, site: &Observable) -> bool {
         match site {
             Observable::Domain(name) => {
@@ -131,9 +126,7 @@ impl RefusedSites {
                 self.0.name(name.as_str(), &mut matches);
                 matches.exact.is_some() || matches.parent.is_some()
             }
-            Observable::Address(address) => self.0.network((*address).into()).is_some(),
-            Observable::Network(network) => self.0.network(*network).is_some(),
-            _ => false,
+            other => other.network().is_some_and(|network| self.0.network(network).is_some()),
         }
     }
 }

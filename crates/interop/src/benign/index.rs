@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::reason::{BenignCategory, BenignReason};
 use crate::observable::Observable;
 
-/// How much an entry for a name guards, in ascending order.
+/// What a domain entry keeps off block lists, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum GuardScope {
     /// Only the name, as the parent of another entry: blocking a domain also blocks its subdomains.
@@ -103,8 +103,7 @@ impl GuardIndex {
     pub(super) fn add_network(&mut self, network: IpNet) {
         let first = network.network();
         let last = network.broadcast();
-        let category = self.current();
-        self.networks.push(GuardedNetwork { first, last, prefix_len: network.prefix_len(), category });
+        self.networks.push(GuardedNetwork { first, last, prefix_len: network.prefix_len(), category: self.current() });
     }
 
     /// Sorts the networks, and drops those inside others. Two CIDR blocks are either disjoint or nested.
@@ -121,7 +120,7 @@ impl GuardIndex {
         let last = network.broadcast();
         let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
         let entry = self.networks.get(before).filter(|entry| entry.last >= first)?;
-        let category = self.category(entry.category)?;
+        let category = self.categories.get(entry.category as usize)?;
         Some(match entry.prefix_len.cmp(&network.prefix_len()) {
             std::cmp::Ordering::Equal => BenignReason::same(category.clone()),
             std::cmp::Ordering::Less => {
@@ -135,7 +134,7 @@ impl GuardIndex {
     pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
         for suffix in suffixes(name) {
             let Some(entry) = self.names.get(suffix) else { return };
-            let Some(category) = self.category(entry.category) else { return };
+            let Some(category) = self.categories.get(entry.category as usize) else { return };
             if entry.scope == GuardScope::TreeAndUrls {
                 matches.urls.get_or_insert((suffix, category));
             }
@@ -160,15 +159,11 @@ impl GuardIndex {
 
     /// Finds a value that is neither a name nor a network.
     pub(super) fn other(&self, value: &Observable) -> Option<BenignReason> {
-        self.category(*self.others.get(value)?).cloned().map(BenignReason::same)
+        self.categories.get(*self.others.get(value)? as usize).cloned().map(BenignReason::same)
     }
 
     fn current(&self) -> u32 {
         self.categories.len().saturating_sub(1) as u32
-    }
-
-    fn category(&self, number: u32) -> Option<&BenignCategory> {
-        self.categories.get(number as usize)
     }
 }
 

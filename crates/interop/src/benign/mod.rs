@@ -153,7 +153,7 @@ impl Guard {
         observables.iter().find_map(|observable| self.check(observable))
     }
 
-    /// The first guarded value of a unit that is an indicator for detection.
+    /// The first known benign value in a unit that is marked for detection, with the reason why it is benign.
     pub fn check_unit(&self, schema: &dyn Schema, unit: &Unit) -> Option<(Observable, BenignReason)> {
         let role = unit.marking.identifier_role;
         let is_victim = matches!(role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
@@ -195,11 +195,7 @@ impl Guard {
     }
 
     fn is_in_allowed_network(&self, value: &Observable) -> bool {
-        match value {
-            Observable::Address(address) => self.allows((*address).into()),
-            Observable::Network(network) => self.allows(*network),
-            _ => false,
-        }
+        value.network().is_some_and(|network| self.allows(network))
     }
 
     fn matches<'a>(&'a self, name: &'a str) -> NameMatches<'a> {
@@ -226,7 +222,7 @@ impl Guard {
         }
     }
 
-    /// A sender is guarded only at own and benign domains: anybody can have a mailbox at a popular one.
+    /// Protects mailboxes only at the consortium's and the operator's domains, since anybody can have one at `gmail.com`.
     fn mail_domain(&self, name: &str) -> Option<BenignReason> {
         let mut matches = NameMatches::default();
         self.local.name(name, &mut matches);
@@ -252,7 +248,7 @@ impl Guard {
             None if is_root => self.name(host)?,
             None => {
                 let (entry, category) = self.matches(host).urls?;
-                // A page on a popular host stays listable even if some other list has that host.
+                // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
                 let mut built_in = NameMatches::default();
                 BUILT_IN.name(host, &mut built_in);
                 let is_popular =

@@ -36,7 +36,7 @@ pub(super) fn origin_tag(format: &str) -> String {
     format!("cresset:converted-from=\"{format}\"")
 }
 
-/// MISP servers store it, so it must never change.
+/// The last six bytes of every element's UUID in a converted event. MISP servers store them, so they must never change.
 fn suffix(event: &ObjectUuid) -> UuidSuffix {
     derived_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
 }

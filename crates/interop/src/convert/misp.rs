@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 use cresset_protocol::object::units::Units;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::for_server::{element_uuid, origin_tag};
 use super::texts::ReportTexts;
 use crate::fields::texts;
-use crate::format::{Loss, RebuildError};
+use crate::format::{Loss, RebuildError, new_object, new_unit};
 use crate::indicator::{self, Indicator, derived_uuid};
 use crate::labelling::{Label, condition_tags, printable};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
@@ -41,31 +41,24 @@ pub struct MispEvent {
 /// # Errors
 /// Fails for an unknown format, or too many values for one event.
 pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, ConversionTarget::Reading)
+    convert(formats, view, EventPurpose::Reading)
 }
 
 /// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
 /// that [`is_converted_copy`](super::is_converted_copy) recognises.
-///
-/// # Errors
-/// As [`to_misp`].
 pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, ConversionTarget::Server)
+    convert(formats, view, EventPurpose::Server)
 }
 
-fn convert(
-    formats: &Formats,
-    view: &VerifiedView,
-    purpose: ConversionTarget,
-) -> Result<Option<MispEvent>, RebuildError> {
-    let Some(ConvertedEventUnits { mut units, losses }) = ConvertedEventUnits::of(formats, view, purpose)? else {
+fn convert(formats: &Formats, view: &VerifiedView, purpose: EventPurpose) -> Result<Option<MispEvent>, RebuildError> {
+    let Some(EventUnits { mut units, losses }) = EventUnits::of(formats, view, purpose)? else {
         return Ok(None);
     };
     let share = view.share();
     let format = formats.get(&view.share().media_type)?.name();
     let uuid = match purpose {
-        ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
-        ConversionTarget::Server => element_uuid(&share.uuid, "losses"),
+        EventPurpose::Reading => derived_uuid(&share.uuid, "losses"),
+        EventPurpose::Server => element_uuid(&share.uuid, "losses"),
     };
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
     let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
@@ -74,36 +67,36 @@ fn convert(
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ConversionTarget {
+pub(super) enum EventPurpose {
     /// Attributes keep the UUIDs of their units.
     Reading,
     /// See [`to_misp_for_server`].
     Server,
 }
 
-pub(super) struct ConvertedEventUnits {
+pub(super) struct EventUnits {
     pub(super) units: Units,
     pub(super) losses: Vec<Loss>,
 }
 
-impl ConvertedEventUnits {
+impl EventUnits {
     pub(super) fn of(
         formats: &Formats,
         view: &VerifiedView,
-        purpose: ConversionTarget,
+        purpose: EventPurpose,
     ) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
         let schema = format.schema();
         let event = view.share().uuid;
-        let is_for_server = purpose == ConversionTarget::Server;
+        let is_for_server = purpose == EventPurpose::Server;
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
         let mut units = own_units(schema, view, &container.marking, format.name());
         let tags = DescriptiveTags::of(schema, view);
         let mut uuids = HashSet::new();
         let mut report = LossCounter { has_texts: is_for_server, ..LossCounter::default() };
         let identity = |one: &Indicator| match purpose {
-            ConversionTarget::Reading => one.uuid,
-            ConversionTarget::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
+            EventPurpose::Reading => one.uuid,
+            EventPurpose::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
         };
         // Where a value is both observed and an indicator, the server gets the indicator.
         let all = is_for_server.then(|| indicator::indicators(schema, view)).into_iter().flatten();
@@ -162,16 +155,10 @@ fn event_report(source: &VerifiedView, uuid: ObjectUuid, name: String, content: 
 /// The view that a MISP event with these units would have.
 pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedView, RebuildError> {
     let share = source.share();
-    let object = CtiObject {
-        uuid: share.uuid,
-        version: ObjectVersion(in_seconds(share.version.0)),
-        media_type: MISP_MEDIA_TYPE.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source: None,
-        marking: units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone()),
-        units,
-        native_digest: [0; 32],
-    };
+    let version = ObjectVersion(in_seconds(share.version.0));
+    let marking = units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone());
+    let mut object = new_object(MISP_MEDIA_TYPE, share.uuid, version, marking, units, &[]);
+    object.native_digest = [0; 32];
     // No salt has to be secret: the tree never leaves this process.
     VerifiedView::of_own(object, share.suite, AttributeSeed::new([0; 32])).map_err(|_| RebuildError::Overfull)
 }
@@ -203,14 +190,14 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
     units.into()
 }
 
-fn attribute(indicator: Indicator, place: &[PathStep], purpose: ConversionTarget) -> Unit {
+fn attribute(indicator: Indicator, place: &[PathStep], purpose: EventPurpose) -> Unit {
     let Indicator { uuid, type_name, value, marking, .. } = indicator;
     let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
     let optional = [
         ("first_seen", indicator.first_seen.and_then(time)),
         ("last_seen", indicator.last_seen.and_then(time)),
         ("comment", indicator.comment),
-        ("valid_until", indicator.valid_until.filter(|_| purpose == ConversionTarget::Reading).and_then(time)),
+        ("valid_until", indicator.valid_until.filter(|_| purpose == EventPurpose::Reading).and_then(time)),
     ];
     let fields = [
         ("uuid", uuid.hyphenated().into()),
@@ -222,7 +209,7 @@ fn attribute(indicator: Indicator, place: &[PathStep], purpose: ConversionTarget
     ];
     let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
     // The names of vendors and products would link every advisory to every other.
-    let is_name = purpose == ConversionTarget::Server && type_name == "text";
+    let is_name = purpose == EventPurpose::Server && type_name == "text";
     let fields = fields.chain(is_name.then(|| ("disable_correlation", true.into())));
     Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, place, fields) }
 }
@@ -241,8 +228,7 @@ fn unit<'k>(
 ) -> Unit {
     let field =
         |(name, value): (&str, Value)| Attribute { path: [place, &[key(name)]].concat(), value: value.to_string() };
-    let attributes = fields.into_iter().map(field).collect();
-    Unit { kind, type_name: type_name.to_owned(), uuid: None, marking: marking.clone(), attributes }
+    Unit { attributes: fields.into_iter().map(field).collect(), ..new_unit(kind, type_name, marking) }
 }
 
 fn member(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
@@ -289,7 +275,6 @@ fn element_of(unit: &Unit) -> Option<&[PathStep]> {
     path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
 }
 
-/// Counts dropped content for the loss report.
 #[derive(Default)]
 struct LossCounter {
     by_type: BTreeMap<String, usize>,

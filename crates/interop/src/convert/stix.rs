@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
-use super::misp::{ConversionTarget, ConvertedEventUnits, strictest, view_of};
+use super::misp::{EventPurpose, EventUnits, strictest, view_of};
 use crate::format::{Loss, RebuildError};
 use crate::json;
 use crate::misp::MISP_MEDIA_TYPE;
@@ -62,8 +62,8 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
         // These carry notes on other events between hubs, and are not intelligence themselves.
         MISP_MEDIA_TYPE if is_annotation_event(&view.share().uuid) => Ok(StixObjects::default()),
         MISP_MEDIA_TYPE => of_event(view.clone(), Vec::new()),
-        _ => match ConvertedEventUnits::of(formats, view, ConversionTarget::Reading)? {
-            Some(ConvertedEventUnits { units, losses }) => of_event(view_of(view, units)?, losses),
+        _ => match EventUnits::of(formats, view, EventPurpose::Reading)? {
+            Some(EventUnits { units, losses }) => of_event(view_of(view, units)?, losses),
             None => Ok(StixObjects::default()),
         },
     }
@@ -73,7 +73,7 @@ fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     let mut objects = Vec::new();
     let mut colours = BTreeMap::<String, Marking>::new();
     let mut losses = each_object(view, DefaultTlpMode::Written, |object, marking| {
-        let text = |key| object.get(key).and_then(json::Value::text).map(String::from);
+        let text = |key| object.text_at(key).map(String::from);
         let object_of = StixObject::new(text, marking, object.raw.to_owned());
         let ids = object.get("object_marking_refs").into_iter().flat_map(json::Value::members);
         for id in ids.filter_map(|id| id.text()).filter(|_| object_of.spec_version == "2.1") {

@@ -40,15 +40,15 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
 pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut reading = LabelCollector::new("advisory", warnings);
     let Some(distribution) = head.get("distribution") else { return reading.finish() };
-    let label = distribution.get("tlp").map(|tlp| tlp.get("label").and_then(Value::text));
+    let label = distribution.get("tlp").map(|tlp| tlp.text_at("label"));
     match label {
         Some(Some(label)) => reading.label(Label::of_colour(&label), &label),
         // The 2.1 schema defaults to CLEAR, but only an explicit label is accepted here.
         Some(None) => reading.malformed("distribution.tlp"),
-        None if !matches!(distribution.kind, Kind::Object(_)) => reading.malformed("distribution"),
+        None if !distribution.is_object() => reading.malformed("distribution"),
         None => {}
     }
-    if let Some(text) = distribution.get("text").and_then(Value::text) {
+    if let Some(text) = distribution.text_at("text") {
         // Lines that are not labels form the terms of use. A TLP level mentioned in the terms can only restrict.
         let is_label =
             |line: &&str| is_condition_tag(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
@@ -63,7 +63,7 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHan
         signs::in_text(&terms).restrictions().into_iter().for_each(|label| reading.label(label, "distribution.text"));
     }
     if let Some(group) = distribution.get("sharing_group") {
-        let id = group.get("id").and_then(Value::text).and_then(|id| ObjectUuid::parse_hyphenated(&id).ok());
+        let id = group.text_at("id").and_then(|id| ObjectUuid::parse_hyphenated(&id).ok());
         let groups: Option<BTreeSet<GroupId>> = match id.map(|id| id.0) {
             Some(EVERYBODY) => None,
             Some(NOBODY) => Some(BTreeSet::new()),
@@ -97,7 +97,7 @@ pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: 
             |line: &&str| is_condition_tag(line) || line.len() < 16 && matches!(Label::of_tag(line), Label::Pap(_));
         text.lines().filter(is_tag).for_each(|line| reading.tag(line.trim()));
     } else if let Kind::Object(members) = &value.kind {
-        // No colour is stricter than TLP:RED, so only the tags of such a note are read here.
+        // Notes about the whole advisory are scanned later. Passing TLP:RED skips their TLP levels here, but not their tags.
         let around = if speaks_for_advisory(|key| value.get(key)?.text()) { Tlp::Red } else { around };
         let own = members.iter().filter(|(key, _)| !is_apart(key));
         own.for_each(|(_, member)| read_texts(member, is_apart, around, reading));
@@ -106,7 +106,7 @@ pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: 
     }
 }
 
-/// Whether a note applies to the whole advisory: it is a disclaimer, or contains only signs of restriction.
+/// Whether a note applies to the whole advisory: it is a legal disclaimer, or says only something like "TLP:AMBER".
 pub(super) fn speaks_for_advisory<'t>(member: impl Fn(&str) -> Option<Cow<'t, str>>) -> bool {
     member("category").is_some_and(|category| {
         category == "legal_disclaimer" || member("text").is_some_and(|text| signs::is_only_signs(&text))
@@ -146,15 +146,10 @@ impl CsafVersion {
 
     /// The parts of a marking, other than TLP, that this version can express.
     pub const fn sayable(self) -> &'static [MarkingPart] {
+        use MarkingPart::{Attribution, Exercise, Group, Pap, Terms};
         match self {
-            Self::V2_0 => &[MarkingPart::Pap, MarkingPart::Exercise, MarkingPart::Terms, MarkingPart::Attribution],
-            Self::V2_1 => &[
-                MarkingPart::Pap,
-                MarkingPart::Group,
-                MarkingPart::Exercise,
-                MarkingPart::Terms,
-                MarkingPart::Attribution,
-            ],
+            Self::V2_0 => &[Pap, Exercise, Terms, Attribution],
+            Self::V2_1 => &[Pap, Group, Exercise, Terms, Attribution],
         }
     }
 }

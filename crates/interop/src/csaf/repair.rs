@@ -1,11 +1,11 @@
 //! Makes a redacted advisory valid again, so that its readers' tools accept it.
 
 use cresset_protocol::object::view::VerifiedView;
-use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{CsafVersion, Violation, validate, write_labels};
 use crate::json::parse;
+use crate::moment;
 
 /// Placeholder for a mandatory text that is withheld.
 const WITHHELD: &str = "Withheld";
@@ -43,8 +43,7 @@ fn complete_head(document: &mut Value, view: &VerifiedView) {
     let share = view.share();
     let is_2_1 = document.pointer("/document/csaf_version").is_some_and(|version| version == "2.1");
     let standard = if is_2_1 { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
-    let time = i64::try_from(share.version.0).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    let time = time.unwrap_or_default().to_string();
+    let time = moment::iso(share.version.0);
     let mut defaults = json!({ "document": {
         "category": "csaf_base",
         "publisher": { "category": "other", "name": WITHHELD, "namespace": "https://withheld.invalid" },

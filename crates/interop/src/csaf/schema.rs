@@ -15,7 +15,7 @@ impl Schema for CsafFormat {
         let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE;
         let source = FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC;
         match path.as_slice() {
-            // Extensions can contain anything, so every obligation drops them.
+            // An extension can contain anything, so it is removed whenever policy strips free text, sources or times.
             _ if path.contains(&"x_extensions") => FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME,
             _ if path.iter().any(|key| key.starts_with("x_") && *key != "x_generic_uris") => FieldRoles::NONE,
             ["document", "title"] => FieldRoles::TITLE | FieldRoles::FREE_TEXT,

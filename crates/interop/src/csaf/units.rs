@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::domain::NATIVE;
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::advisory::{Advisory, file_name, file_uuid};
 use super::labels;
-use crate::format::{ParseError, ParsedObject, Warning};
+use crate::format::{ParseError, ParsedObject, Warning, new_object};
 use crate::json::Step::{Index, Key};
 use crate::json::{self, Step, UnitSpec, Value};
 use crate::labelling::{LabelCollector, StatedHandling};
@@ -82,22 +81,15 @@ pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
             [Key("vulnerabilities"), Index(_), Key("product_status"), Key(_)] => Some(plain(UnitKind::Other, "status")),
             [Key("product_tree"), inside @ ..] => in_product_tree(inside, value).map(|(kind, name)| plain(kind, name)),
             [Key("document" | "vulnerabilities")] => None,
-            // With `$schema` in the container, detectors could only withhold its `document` as a whole.
+            // Keep `$schema` out of the container unit, so that detectors can withhold single fields of `document`.
             [Key(_)] => Some(plain(UnitKind::Other, "member")),
             _ => None,
         })
     })?;
     warnings.extend(of_parts.into_values().flatten());
-    let object = CtiObject {
-        uuid: advisory.uuid(),
-        version: advisory.version,
-        media_type: CSAF_MEDIA_TYPE.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source: Some(advisory.namespace),
-        marking,
-        units,
-        native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
-    };
+    let mut object =
+        new_object(CSAF_MEDIA_TYPE, advisory.uuid(), advisory.version, marking, units, document.raw.as_bytes());
+    object.source = Some(advisory.namespace);
     Ok(ParsedObject { object, warnings })
 }
 
@@ -105,7 +97,7 @@ pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
 fn in_product_tree(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'static str)> {
     Some(match path {
         [] => (UnitKind::Other, "product-tree"),
-        [.., Key("branches"), Index(_)] => match value.get("category").and_then(Value::text).as_deref() {
+        [.., Key("branches"), Index(_)] => match value.text_at("category").as_deref() {
             Some("vendor") => (UnitKind::Attribute, "vendor"),
             Some("product_family" | "product_name") => (UnitKind::Attribute, "product"),
             Some("host_name") => (UnitKind::Object, "host"),

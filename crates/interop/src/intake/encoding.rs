@@ -29,10 +29,8 @@ pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeErr
     let is_tar = matches!(bytes.get(TAR_SIGNATURE), Some(b"ustar\0" | b"ustar ")) && bytes.get(99) == Some(&0);
     let archive = ARCHIVES.iter().find(|(signature, _)| bytes.starts_with(signature)).map(|(_, name)| *name);
     if let Some(name) = archive.or(is_tar.then_some("tar")) {
-        return Err(IntakeError::new(
-            format!("it is a {name} archive"),
-            "unpack it and publish the files or their folder",
-        ));
+        let hint = "unpack it and publish the files or their folder";
+        return Err(IntakeError::new(format!("it is a {name} archive"), hint));
     }
     // JSON begins with an ASCII character, so a zero byte there indicates UTF-16 without a byte order mark.
     match bytes.as_slice() {

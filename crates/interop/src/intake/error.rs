@@ -53,6 +53,11 @@ impl IntakeError {
         Self { cause: cause.into(), position: None, hint }
     }
 
+    /// The error for a file beyond a limit, such as `64 MiB`.
+    pub(crate) fn more_than(limit: usize, unit: &str) -> Self {
+        Self::new(format!("it has more than {limit} {unit}"), "publish it in parts")
+    }
+
     pub(crate) fn at(self, text: &[u8], offset: usize) -> Self {
         Self { position: Some(Position::of(text, offset)), ..self }
     }

@@ -28,7 +28,7 @@ impl<'a> FileSample<'a> {
 
     /// The JSON object that the file begins with, or that its array begins with.
     pub fn object(&self) -> Option<&Value<'a>> {
-        self.first_member.as_ref().or(self.json()).filter(|value| matches!(value.kind, Kind::Object(_)))
+        self.first_member.as_ref().or(self.json()).filter(|value| value.is_object())
     }
 
     /// Whether the [first object](Self::object) has this key.

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use super::events::{ObjectWriter, read_events};
-use super::labels::FORMAT;
+use super::labels::not_intelmq;
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
 use crate::intake::IntakeError;
@@ -72,9 +72,8 @@ impl Batch {
     }
 
     pub(super) fn read<'v, 'a>(document: &'v Value<'a>) -> Result<(Self, &'v Value<'a>), ParseError> {
-        let invalid = |reason| ParseError::NotThisFormat { format: FORMAT, reason };
         if !is_batch(document) || document.fields().any(|(key, _)| !KEYS.contains(&key)) {
-            return Err(invalid("expected a batch without unknown fields"));
+            return Err(not_intelmq("expected a batch without unknown fields"));
         }
         let events = document.get(EVENTS).filter(|events| events.is_array());
         let colour = |text: &str| if let Label::Tlp(tlp) = Label::of_colour(text) { Some(tlp) } else { None };
@@ -82,13 +81,13 @@ impl Batch {
         let batch = Self {
             uuid: uuid.flatten().ok_or(ParseError::NoUuid("batch"))?,
             timestamp: optional(document, "timestamp", |text| text.parse().ok())
-                .ok_or(invalid("invalid `timestamp`"))?,
-            feed: optional(document, "feed", |text| Some(text.to_owned())).ok_or(invalid("invalid `feed`"))?,
-            default_tlp: optional(document, "default_tlp", colour).ok_or(invalid("invalid `default_tlp`"))?,
+                .ok_or(not_intelmq("invalid `timestamp`"))?,
+            feed: optional(document, "feed", |text| Some(text.to_owned())).ok_or(not_intelmq("invalid `feed`"))?,
+            default_tlp: optional(document, "default_tlp", colour).ok_or(not_intelmq("invalid `default_tlp`"))?,
             notify: optional(document, "notify", |text| Country::parse(text).ok())
-                .ok_or(invalid("invalid `notify`"))?,
+                .ok_or(not_intelmq("invalid `notify`"))?,
         };
-        Ok((batch, events.ok_or(invalid("`events` must be an array"))?))
+        Ok((batch, events.ok_or(not_intelmq("`events` must be an array"))?))
     }
 }
 

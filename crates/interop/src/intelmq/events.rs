@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::marking::Tlp;
 
-use super::harmonization::{FEED, FieldType, OBJECT, ReportedHostRole};
+use super::harmonization::{FEED, FieldType, HostRole, OBJECT};
 use super::labels::{is_event, is_routable};
 use crate::intake::IntakeError;
 use crate::json::{self, JsonError, Kind, Value, quoted, write_key};
@@ -90,10 +90,7 @@ fn has_lines(text: &[u8]) -> bool {
 fn each_value(text: &[u8], mut visit: impl FnMut(&Value<'_>)) -> Result<(), JsonError> {
     for value in json::parse_sequence(text)? {
         let value = value?;
-        match value.kind {
-            Kind::Array(_) | Kind::Long(_) => value.members().for_each(|member| visit(&member)),
-            _ => visit(&value),
-        }
+        if value.is_array() { value.members().for_each(|member| visit(&member)) } else { visit(&value) }
     }
     Ok(())
 }
@@ -113,10 +110,8 @@ impl Event {
         let mut flat = ObjectWriter::default();
         flatten("", value, &mut flat)?;
         let flat = flat.finish();
-        Self::of_flat(
-            &json::parse(flat.as_bytes())
-                .map_err(|error| format!("invalid after flattening its keys: {}", error.fault))?,
-        )
+        let event = json::parse(flat.as_bytes());
+        Self::of_flat(&event.map_err(|error| format!("invalid after flattening its keys: {}", error.fault))?)
     }
 
     fn of_flat(event: &Value<'_>) -> Result<Self, String> {
@@ -154,10 +149,7 @@ pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
 
 /// The country of the source, if that is a victim.
 pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
-    let code = event
-        .get("source.geolocation.cc")
-        .filter(|_| ReportedHostRole::of_event(event) == ReportedHostRole::Victim)?
-        .text()?;
+    let code = event.text_at("source.geolocation.cc").filter(|_| HostRole::of_event(event) == HostRole::Victim)?;
     Country::parse(&code.to_ascii_uppercase()).ok()
 }
 
@@ -165,7 +157,7 @@ pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
 fn is_group(key: &str, member: &Value<'_>) -> bool {
     const GROUPS: [&str; 9] =
         ["classification", "destination", "event_description", "feed", "malware", "misp", "protocol", "source", "time"];
-    let is_object = matches!(member.kind, Kind::Object(_));
+    let is_object = member.is_object();
     let is_in_group = || GROUPS.contains(&key.split('.').next().unwrap_or_default()) && FieldType::of(key).is_none();
     if key == "extra" { is_object || member.raw.starts_with("\"{") } else { is_object && is_in_group() }
 }

@@ -38,9 +38,6 @@ pub fn export(
 }
 
 /// Like [`export`], but also passes the UUID of each event's [`Indicator`], if any.
-///
-/// # Errors
-/// As [`export`].
 pub fn export_identified(
     formats: &Formats,
     view: &VerifiedView,

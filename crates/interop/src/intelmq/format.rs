@@ -70,10 +70,8 @@ impl Format for IntelMqFormat {
         let is_object = text.trim_ascii_start().starts_with(b"{");
         let first = json::parse_sequence(&text).ok().filter(|_| is_object).and_then(|mut values| values.next()?.ok());
         if !first.is_some_and(|first| is_batch(&first)) {
-            return Ok(NormalisedDocument {
-                document: batches_of_file(&text, hub.secret)?.into(),
-                lacks_timestamp: true,
-            });
+            let document = batches_of_file(&text, hub.secret)?.into();
+            return Ok(NormalisedDocument { document, lacks_timestamp: true });
         }
         let mut lacks_timestamp = false;
         each_batch(&text, |_, batch, events| {
@@ -131,10 +129,8 @@ impl Format for IntelMqFormat {
                 (corrected.ok_or(CorrectionError::NoElement)?, advice)
             }
         };
-        Ok(CorrectedDocument {
-            native: Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into(),
-            at_the_source,
-        })
+        let native = Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into();
+        Ok(CorrectedDocument { native, at_the_source })
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-pub(super) use crate::classification::ReportedHostRole;
+pub(super) use crate::classification::HostRole;
 use crate::fields::seconds;
 use crate::json::{Kind, Value};
 use crate::observable::DomainName;
@@ -120,8 +120,8 @@ pub(super) fn is_empty(value: &Value<'_>) -> bool {
     value.kind == Kind::Scalar && matches!(value.raw, "null" | "\"\"" | "\"-\"" | "\"N/A\"")
 }
 
-impl ReportedHostRole {
+impl HostRole {
     pub(super) fn of_event(event: &Value<'_>) -> Self {
-        event.get(TYPE).and_then(Value::text).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
+        event.text_at(TYPE).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
     }
 }

@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use super::harmonization::{TAGS, is_empty};
 use crate::format::{ParseError, Warning};
-use crate::json::{self, JsonError, JsonErrorKind, Kind, Value};
+use crate::json::{self, JsonError, JsonErrorKind, Value};
 use crate::labelling::{
     Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels, colour_loss,
     four_colours, losses, narrowest_tlp, without_case_and_spaces,
@@ -36,22 +36,18 @@ pub(super) fn is_event(value: &Value<'_>) -> bool {
     const GROUPS: [&str; 4] = ["feed", "source", "destination", "classification"];
     value.fields().any(|(key, member)| match key.split_once('.') {
         Some((group, _)) => GROUPS.contains(&group) || group == "time",
-        None => key == "__type" || GROUPS.contains(&key) && matches!(member.kind, Kind::Object(_)),
+        None => key == "__type" || GROUPS.contains(&key) && member.is_object(),
     })
 }
 
 pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let mut warnings = Vec::new();
-    match &document.kind {
-        Kind::Array(events) => {
-            let markings = events.iter().map(|event| marking_of(event, &mut warnings)).collect::<Result<_, _>>()?;
-            Ok(list(markings, warnings))
-        }
-        _ => {
-            let marking = Some(marking_of(document, &mut warnings)?);
-            Ok(MarkedDocument { format: FORMAT, name: "event".to_owned(), marking, elements: Vec::new(), warnings })
-        }
+    if let Some(events) = document.as_slice() {
+        let markings = events.iter().map(|event| marking_of(event, &mut warnings)).collect::<Result<_, _>>()?;
+        return Ok(list(markings, warnings));
     }
+    let marking = Some(marking_of(document, &mut warnings)?);
+    Ok(MarkedDocument { format: FORMAT, name: "event".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
 pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
@@ -78,11 +74,15 @@ fn list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
     MarkedDocument { format: FORMAT, name, marking: None, elements, warnings }
 }
 
-pub(super) const FORMAT: &str = "IntelMQ";
+const FORMAT: &str = "IntelMQ";
+
+pub(super) fn not_intelmq(reason: &'static str) -> ParseError {
+    ParseError::NotThisFormat { format: FORMAT, reason }
+}
 
 fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking, ParseError> {
     if !is_event(event) {
-        return Err(ParseError::NotThisFormat { format: FORMAT, reason: "no event field found" });
+        return Err(not_intelmq("no event field found"));
     }
     Ok(stated_by(event, warnings).marking()?)
 }
@@ -104,7 +104,7 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
         |key: &str| key != TAGS && (key.starts_with("extra.") || matches!(key, "comment" | "event_description.text"));
     for (key, field) in event.fields().filter(|(key, _)| is_free(key)) {
         let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
-        // Unclear signs, and signs about the whole batch, are left to the later scan of the parsed object.
+        // Only clear labels for this event are read here. `signs::restrict` handles unclear and batch-wide ones later.
         for signs in texts.map(|text| signs::in_field(key, &text)).filter(|signs| !signs.is_about_document) {
             signs.restrictions().into_iter().for_each(|label| reading.label(label, key));
         }
@@ -115,10 +115,8 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
 fn read_tag(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
     let Some(name) = tag.text() else { return reading.malformed(TAGS) };
     reading.tag(&name);
-    reading.add(&StatedHandling {
-        role: IdentifierRole::of_tag(&without_case_and_spaces(&name)),
-        ..StatedHandling::default()
-    });
+    let role = IdentifierRole::of_tag(&without_case_and_spaces(&name));
+    reading.add(&StatedHandling { role, ..StatedHandling::default() });
 }
 
 /// Whether an event may be routed to a hub automatically. For TLP:RED, a person must name the recipient.

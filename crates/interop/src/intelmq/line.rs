@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
 use super::events::ObjectWriter;
-use super::harmonization::{FieldType, ReportedHostRole, TYPE, integer, is_empty, is_host_name};
+use super::harmonization::{FieldType, HostRole, TYPE, integer, is_empty, is_host_name};
 use crate::fields::seconds;
 use crate::json;
 use crate::json::quoted;
@@ -130,7 +130,7 @@ fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
     let is_among = |words: &str| words.split(',').any(|word| word.eq_ignore_ascii_case(text));
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     match (key, name) {
-        (TYPE, _) => ReportedHostRole::of(text).is_some(),
+        (TYPE, _) => HostRole::of(text).is_some(),
         ("classification.taxonomy", _) => is_among(TAXONOMIES),
         ("protocol.transport", _) => is_among(TRANSPORTS),
         ("protocol.application", _) => is_printable && text.len() <= 100,

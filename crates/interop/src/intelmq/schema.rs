@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
 
 use super::batch::EVENTS;
-use super::harmonization::{FieldType, ReportedHostRole, TAGS, TYPE};
+use super::harmonization::{FieldType, HostRole, TAGS, TYPE};
 use crate::fields::{seconds, text};
 pub use crate::format::INTELMQ_MEDIA_TYPE;
 
@@ -20,7 +20,7 @@ impl Schema for IntelMqSchema {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         match (event_key(field), field.path.first()) {
             (Some(key), _) if is_subject(unit, key) => FieldRoles::VALUE,
-            // No obligation drops the end of validity, or the indicator would never expire at the recipient.
+            // Redaction must keep `valid_until`, or the indicator would never expire at the recipient.
             (Some("extra.valid_until"), _) if is_time(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
             (Some(key), _) => of_event_field(key),
             (None, Some(PathStep::Key(key))) => of_batch_field(key),
@@ -40,13 +40,13 @@ impl Schema for IntelMqSchema {
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
         let classification = unit.attributes.iter().find(|field| event_key(field) == Some(TYPE)).and_then(text);
-        let source = classification.and_then(|name| ReportedHostRole::of(&name));
+        let source = classification.and_then(|name| HostRole::of(&name));
         // Only an event's own unit has a UUID. Its further names and addresses are context.
         let is_context = unit.uuid.is_none() && !HASH_TYPES.contains(&unit.type_name.as_str());
         self.unit_role(unit) == UnitRole::Indicator
             && !is_context
             && unit.marking.identifier_role.unwrap_or_default() == IdentifierRole::Attacker
-            && !matches!(source, Some(ReportedHostRole::Victim | ReportedHostRole::Informational))
+            && !matches!(source, Some(HostRole::Victim | HostRole::Informational))
     }
 
     fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
@@ -109,7 +109,7 @@ fn of_batch_field(key: &str) -> FieldRoles {
 
 fn of_event_field(key: &str) -> FieldRoles {
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
-    // Every obligation drops fields that can contain arbitrary data.
+    // Fields with arbitrary content are removed whenever policy strips free text, sources or times.
     let anything = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME;
     let time = FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
     match key.split_once('.').unwrap_or(("", key)) {

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec;
-use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::UNIT_ATTRIBUTES_MAX;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Path, PathStep, Unit, UnitKind, path_bytes};
@@ -15,12 +14,12 @@ use uuid::Uuid;
 
 use super::batch::{Batch, EVENTS, SKIPPED};
 use super::events::{check, feed_of, victim_country};
-use super::harmonization::{FieldType, ReportedHostRole, TAGS, is_empty};
-use super::labels::{FORMAT, stated_by};
+use super::harmonization::{FieldType, HostRole, TAGS, is_empty};
+use super::labels::{not_intelmq, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
-use crate::format::{ParseError, ParsedObject, Warning};
+use crate::format::{ParseError, ParsedObject, Warning, new_object, new_unit};
 use crate::json::{Kind, Value};
-use crate::labelling::printable;
+use crate::labelling::{no_limits, printable};
 
 const WARNINGS_MAX: usize = 20;
 /// Maximum total size of an event's keys, counting a key once for each value below it.
@@ -41,7 +40,7 @@ pub(super) struct EventMarker<'b> {
 
 impl<'b> EventMarker<'b> {
     pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
-        // Replaces the victim role, which no policy releases. It allows the same readers at the recipient, and no blocking.
+        // Policy never releases victim data, so a notification is marked TLP:AMBER and PAP:RED for one country instead.
         let to = |country| HandlingRules {
             pap: Pap::Red,
             releasable_to: Some([country].into()),
@@ -57,7 +56,7 @@ impl<'b> EventMarker<'b> {
         self.warnings.truncate(WARNINGS_MAX);
         stated.tlp = stated.tlp.or(self.batch.default_tlp);
         let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
-        let classified = if is_notified { IdentifierRole::Attacker } else { ReportedHostRole::of_event(event).role() };
+        let classified = if is_notified { IdentifierRole::Attacker } else { HostRole::of_event(event).role() };
         let role = match stated.role {
             Some(tagged) if classified == IdentifierRole::Unknown => tagged,
             tagged => classified.max(tagged.unwrap_or(classified)),
@@ -85,26 +84,18 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError
     let (batch, events) = Batch::read(document)?;
     let mut marker = EventMarker::new(&batch)?;
     let mut units = Units::default();
-    let victim = HandlingRules {
-        pap: Pap::Clear,
-        identifier_role: Some(IdentifierRole::Victim),
-        ..HandlingRules::new(Tlp::Clear)
-    };
-    let victim = Marking::stated(victim)?;
+    let victim = Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
     for event in events.members() {
-        check(&event).map_err(|_| ParseError::NotThisFormat { format: FORMAT, reason: "an event is invalid" })?;
+        check(&event).map_err(|_| not_intelmq("an event is invalid"))?;
         // A batch must have one feed, because per-source defaults and limits apply to whole objects.
         if feed_of(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
-            return Err(ParseError::NotThisFormat {
-                format: FORMAT,
-                reason: "an event's feed differs from the batch's `feed`",
-            });
+            return Err(not_intelmq("an event's feed differs from the batch's `feed`"));
         }
         let (uuid, marking) = marker.next(&event)?;
         units.extend(units_of_event(&event, uuid, &marking, &victim)?);
     }
     let marking = marker.container()?;
-    let mut container = unit(UnitKind::Container, "batch", &marking);
+    let mut container = new_unit(UnitKind::Container, "batch", &marking);
     container.uuid = Some(batch.uuid);
     for (key, value) in document.fields().filter(|(key, _)| ![EVENTS, SKIPPED].contains(key)) {
         let mut path = vec![PathStep::Key(key.into())];
@@ -116,19 +107,15 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError
     let mut warnings = marker.warnings;
     warnings.extend(document.get(SKIPPED).into_iter().flat_map(Value::members).map(|skipped| Warning::InvalidEvent {
         line: skipped.get("line").and_then(|line| line.raw.parse().ok()).unwrap_or_default(),
-        cause: printable(&skipped.get("cause").and_then(Value::text).unwrap_or_default()),
+        cause: printable(&skipped.text_at("cause").unwrap_or_default()),
     }));
     warnings.extend(batch.timestamp.is_none().then_some(Warning::NoVersion));
+    let version = ObjectVersion(batch.timestamp.unwrap_or_default());
     let object = CtiObject {
-        uuid: batch.uuid,
-        version: ObjectVersion(batch.timestamp.unwrap_or_default()),
-        media_type: INTELMQ_MEDIA_TYPE.to_owned(),
         kind: if batch.notify.is_some() { ObjectKind::VictimNotification } else { ObjectKind::Intelligence },
-        // A label that is agreed for a feed must not widen a notification.
+        // A notification names no source, so that the feed's default TLP cannot relax its marking.
         source: batch.feed.clone().filter(|_| batch.notify.is_none()),
-        marking,
-        units: units.behind(container),
-        native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
+        ..new_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
     };
     Ok(ParsedObject { object, warnings })
 }
@@ -140,11 +127,11 @@ fn units_of_event(
     marking: &Marking,
     victim: &Marking,
 ) -> Result<Vec<Unit>, ParseError> {
-    let source = ReportedHostRole::of_event(event);
+    let source = HostRole::of_event(event);
     let subject = subject_type(event, source);
-    let mut own = unit(UnitKind::Attribute, subject, marking);
+    let mut own = new_unit(UnitKind::Attribute, subject, marking);
     own.uuid = Some(uuid);
-    let mut national = unit(UnitKind::Other, NATIONAL, marking);
+    let mut national = new_unit(UnitKind::Other, NATIONAL, marking);
     let mut others = Vec::new();
     let stays_whole = marking.identifier_role == Some(IdentifierRole::Victim);
     let mut path = vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)];
@@ -153,9 +140,9 @@ fn units_of_event(
         path.push(PathStep::Key(key.into()));
         // Make the value an indicator of its own, so that a victim event naming the same server does not hold it back.
         let further =
-            type_of(key, source).filter(|it| *it != subject && source != ReportedHostRole::Victim && !is_empty(value));
+            type_of(key, source).filter(|it| *it != subject && source != HostRole::Victim && !is_empty(value));
         if let Some(type_name) = further {
-            let mut further = unit(UnitKind::Attribute, type_name, marking);
+            let mut further = new_unit(UnitKind::Attribute, type_name, marking);
             add_leaves(&mut further, &mut path, value, &mut key_bytes)?;
             others.push(further);
         } else if key == TAGS && value.members().next().is_some() {
@@ -179,18 +166,18 @@ fn units_of_event(
 /// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
 /// the feed URL (which may contain a key), and unknown fields. A victim event leaves only as a notification, which needs its
 /// details.
-fn is_national(key: &str, source: ReportedHostRole) -> bool {
+fn is_national(key: &str, source: HostRole) -> bool {
     let is_unknown_extra = key.starts_with("extra.") && !SHARED_EXTRAS.contains(&key);
     let may_name_target = key.starts_with("destination.") || key == "event_description.target" || is_unknown_extra;
     matches!(key, "raw" | "output" | "event_hash" | "feed.url")
         || key.ends_with(".local_ip")
         || key.ends_with(".local_hostname")
-        || (may_name_target && source != ReportedHostRole::Victim)
+        || (may_name_target && source != HostRole::Victim)
         || FieldType::of(key).is_none()
 }
 
 /// The MISP type of a field that names the source or a file.
-fn type_of(key: &str, source: ReportedHostRole) -> Option<&'static str> {
+fn type_of(key: &str, source: HostRole) -> Option<&'static str> {
     match key {
         "source.ip" if source.is_machine() => Some("ip-src"),
         "source.ip" => Some("ip-dst"),
@@ -201,7 +188,7 @@ fn type_of(key: &str, source: ReportedHostRole) -> Option<&'static str> {
 }
 
 /// The type of an event's main value. A URL's host and address are only context, because others may share them.
-fn subject_type(event: &Value<'_>, source: ReportedHostRole) -> &'static str {
+fn subject_type(event: &Value<'_>, source: HostRole) -> &'static str {
     const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
     let keys = source.is_machine().then_some("source.ip").into_iter();
     let mut keys =
@@ -214,15 +201,11 @@ fn subject_type(event: &Value<'_>, source: ReportedHostRole) -> &'static str {
     .unwrap_or("event")
 }
 
-fn unit(kind: UnitKind, type_name: &str, marking: &Marking) -> Unit {
-    Unit { kind, type_name: type_name.to_owned(), uuid: None, marking: marking.clone(), attributes: Vec::new() }
-}
-
 fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec<Unit>, ParseError> {
     let mut units = Vec::new();
     let mut key_bytes = 0;
     for (ordinal, tag) in (0..).zip(tags.members()) {
-        let mut unit = unit(UnitKind::Tag, "tag", marking);
+        let mut unit = new_unit(UnitKind::Tag, "tag", marking);
         path.push(PathStep::Ordinal(ordinal));
         add_leaves(&mut unit, path, &tag, &mut key_bytes)?;
         path.pop();

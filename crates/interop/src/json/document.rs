@@ -64,10 +64,8 @@ impl DocumentBuilder {
     pub fn contains(&self, path: &[PathStep]) -> bool {
         let mut node = self.root.as_ref();
         for step in path {
-            node = match node {
-                Some(JsonNode::Container(container)) => container.get(step),
-                _ => return false,
-            };
+            let Some(JsonNode::Container(container)) = node else { return false };
+            node = container.get(step);
         }
         node.is_some()
     }
@@ -103,20 +101,18 @@ impl JsonContainer {
             return Err(RebuildError::Conflict);
         }
         let known = self.place_of(step).and_then(|at| self.members.get_mut(at));
-        match (known, rest.split_first()) {
-            (Some((_, JsonNode::Container(container))), Some((next, rest))) => container.insert(next, rest, token),
-            (Some(_), _) => Err(RebuildError::Conflict),
-            (None, None) => {
-                self.push(step, JsonNode::Token(token.to_owned()));
-                Ok(())
-            }
+        let node = match (known, rest.split_first()) {
+            (Some((_, JsonNode::Container(inner))), Some((next, rest))) => return inner.insert(next, rest, token),
+            (Some(_), _) => return Err(RebuildError::Conflict),
+            (None, None) => JsonNode::Token(token.to_owned()),
             (None, Some((next, rest))) => {
                 let mut container = Self::for_step(next);
                 container.insert(next, rest, token)?;
-                self.push(step, JsonNode::Container(container));
-                Ok(())
+                JsonNode::Container(container)
             }
-        }
+        };
+        self.push(step, node);
+        Ok(())
     }
 
     fn push(&mut self, step: &PathStep, node: JsonNode) {
@@ -130,24 +126,23 @@ impl JsonContainer {
 }
 
 fn write_node(node: &JsonNode, out: &mut String) {
-    match node {
-        JsonNode::Token(token) => out.push_str(token),
-        JsonNode::Container(container) => {
-            let (open, close) = if container.is_object { ('{', '}') } else { ('[', ']') };
-            out.push(open);
-            for (i, (step, member)) in container.members.iter().enumerate() {
-                if i > 0 {
-                    out.push(',');
-                }
-                if let PathStep::Key(key) = step {
-                    write_key(key, out);
-                    out.push(':');
-                }
-                write_node(member, out);
-            }
-            out.push(close);
+    let container = match node {
+        JsonNode::Token(token) => return out.push_str(token),
+        JsonNode::Container(container) => container,
+    };
+    let (open, close) = if container.is_object { ('{', '}') } else { ('[', ']') };
+    out.push(open);
+    for (i, (step, member)) in container.members.iter().enumerate() {
+        if i > 0 {
+            out.push(',');
         }
+        if let PathStep::Key(key) = step {
+            write_key(key, out);
+            out.push(':');
+        }
+        write_node(member, out);
     }
+    out.push(close);
 }
 
 pub(crate) fn write_key(key: &str, out: &mut String) {

@@ -33,10 +33,8 @@ pub enum Kind<'a> {
 impl<'a> Value<'a> {
     /// Member of an object by key.
     pub fn get(&self, key: &str) -> Option<&Value<'a>> {
-        match &self.kind {
-            Kind::Object(members) => members.iter().find(|(name, _)| name == key).map(|(_, value)| value),
-            _ => None,
-        }
+        let Kind::Object(members) = &self.kind else { return None };
+        members.iter().find(|(name, _)| name == key).map(|(_, value)| value)
     }
 
     /// The members of an array; empty for other values.
@@ -59,16 +57,22 @@ impl<'a> Value<'a> {
         if let Kind::Array(members) = &self.kind { Some(members) } else { None }
     }
 
+    /// The decoded string under a key.
+    pub(crate) fn text_at(&self, key: &str) -> Option<Cow<'a, str>> {
+        self.get(key)?.text()
+    }
+
+    pub(crate) fn is_object(&self) -> bool {
+        matches!(self.kind, Kind::Object(_))
+    }
+
     pub(crate) fn is_array(&self) -> bool {
         matches!(self.kind, Kind::Array(_) | Kind::Long(_))
     }
 
     /// Decoded text of a string.
     pub fn text(&self) -> Option<Cow<'a, str>> {
-        match self.kind {
-            Kind::Scalar if self.raw.starts_with('"') => decode_string(self.raw),
-            _ => None,
-        }
+        if matches!(self.kind, Kind::Scalar) { decode_string(self.raw) } else { None }
     }
 
     /// Text of a string, or the token of a number: formats mix the two freely.
@@ -338,13 +342,8 @@ impl<'a> Parser<'a> {
 
     fn low_surrogate(&mut self, start: usize) -> Result<(), JsonError> {
         let lone = JsonError { offset: start, fault: JsonErrorKind::Surrogate };
-        if !(self.take_if(b'\\') && self.peek() == Some(b'u')) {
-            return Err(lone);
-        }
-        match self.code_unit()? {
-            0xdc00..=0xdfff => Ok(()),
-            _ => Err(lone),
-        }
+        let is_escape = self.take_if(b'\\') && self.peek() == Some(b'u');
+        if is_escape && matches!(self.code_unit()?, 0xdc00..=0xdfff) { Ok(()) } else { Err(lone) }
     }
 
     /// Reads the `u` at the current position and the four hex digits after it.
@@ -360,8 +359,7 @@ impl<'a> Parser<'a> {
     }
 
     fn number(&mut self) -> Result<(), JsonError> {
-        let start = self.at;
-        let malformed = JsonError { offset: start, fault: JsonErrorKind::Number };
+        let malformed = self.fault(JsonErrorKind::Number);
         self.take_if(b'-');
         if !self.take_if(b'0') && self.digits() == 0 {
             return Err(malformed);

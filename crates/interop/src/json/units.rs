@@ -16,7 +16,7 @@ const OPEN_UNITS_MAX: usize = 1 << 17;
 const OPEN_PATHS_BYTES_MAX: u64 = 128 << 20;
 /// The path step under which derived units are stored. It cannot collide with a JSON member's step.
 const DERIVED: &str = "derived";
-/// The unit type of an array member that is a unit only because a sibling is one.
+/// The unit type of an ordinary array member that is split off because another member of its array is a unit.
 const SIBLING: &str = "member";
 
 /// One step from the root of a document to a value.
@@ -73,7 +73,7 @@ impl UnitSpec {
 
 /// Cuts a document into units, the container first.
 ///
-/// `rule` is called at least once for every value below the root. Where it returns a part, that value and its descendants form a
+/// `rule` is called at least once for every value below the root. Where it returns `Some`, that value and its descendants form a
 /// unit, except for nested units. If an array contains any unit, each of its members becomes a unit, which preserves their order.
 ///
 /// # Errors
@@ -83,14 +83,9 @@ pub fn cut(
     container: UnitSpec,
     mut rule: impl FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>,
 ) -> Result<Units, ParseError> {
-    let mut cutter = JsonSplitter {
-        rule: &mut rule,
-        path: Path::new(),
-        open: Vec::new(),
-        done: Units::default(),
-        paths: 0,
-        flushed: 0,
-    };
+    let rule: SplitRule<'_> = &mut rule;
+    let mut cutter =
+        JsonSplitter { rule, path: Path::new(), open: Vec::new(), done: Units::default(), paths: 0, flushed: 0 };
     let marking = container.marking.clone();
     cutter.unit(container, document, &[], &marking)?;
     cutter.flush();
@@ -100,7 +95,7 @@ pub fn cut(
     })
 }
 
-/// Whether a field belongs to a [`DerivedUnit`] unit.
+/// Whether a field belongs to a [`DerivedUnit`].
 pub fn is_derived(field: &Attribute) -> bool {
     field.path.iter().any(|step| matches!(step, PathStep::Tag(name) if name == DERIVED))
 }

@@ -17,7 +17,6 @@ const NAMESPACE: &str = "cresset";
 const ALIASES: [(&str, &str, &str); 2] =
     [("coordinated-disclosure", "purpose", "coordinated-disclosure"), ("internal-use", "licence", "internal-use")];
 
-/// What a tag says about conditions of use.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum UsageCondition {
     /// The tag is not a condition.

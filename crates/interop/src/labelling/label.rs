@@ -5,7 +5,6 @@ use cresset_protocol::object::marking::{HeldReason, Pap, Tlp};
 /// A parsed handling label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Label<'t> {
-    /// A TLP level.
     Tlp(Tlp),
     /// A TLP level mentioned in other text. It restricts the element, but does not count as its label.
     AtLeast(Tlp),
@@ -13,7 +12,6 @@ pub(crate) enum Label<'t> {
     NoSync,
     /// `tlp:ex:chr`.
     ChathamHouse,
-    /// A PAP level.
     Pap(Pap),
     /// A PAP label with an unknown level.
     UnknownPap,
@@ -121,7 +119,6 @@ impl<'t> Label<'t> {
 /// Namespaces of national and EU classification marks.
 const CLASSIFIED: [&str; 5] = ["de-vs", "fr-classif", "eu-classified", "nato-classified", "nato"];
 
-/// Normalises a label for comparison.
 pub(crate) fn without_case_and_spaces(label: &str) -> String {
     label.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_ascii_lowercase()).collect()
 }

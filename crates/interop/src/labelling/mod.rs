@@ -7,7 +7,7 @@ mod stated;
 mod stated_pap;
 mod written;
 
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
 pub(crate) use conditions::condition_tags;
 pub(crate) use iep_terms::LIMITS;
@@ -18,6 +18,11 @@ pub use written::{MarkingPart, WrittenLabels};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
 
 use crate::format::Warning;
+
+/// Handling rules that restrict nothing, as a base for a single restriction.
+pub(crate) fn no_limits() -> HandlingRules {
+    HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) }
+}
 
 /// How the labels of one document were read.
 #[derive(Clone, Debug, PartialEq, Eq)]

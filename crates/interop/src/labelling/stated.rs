@@ -37,7 +37,14 @@ impl StatedHandling {
         Self { held: Some(HeldReason::UnknownLabel), ..Self::default() }
     }
 
-    /// Limited to the own organisation: never released.
+    pub(crate) fn of_tag(tag: &str) -> Self {
+        let mut warnings = Vec::new();
+        let mut reading = LabelCollector::new("tag", &mut warnings);
+        reading.tag(tag);
+        reading.finish()
+    }
+
+    /// Limits the element to this hub's own organisation, so that it is never released.
     pub(crate) fn own_organisation_only(self) -> Self {
         self.limited_to(BTreeSet::new())
     }
@@ -81,9 +88,6 @@ impl StatedHandling {
     }
 
     /// The effective marking.
-    ///
-    /// # Errors
-    /// Fails if the marking would exceed its limits.
     pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
         let base = match (self.held, self.tlp, self.floor) {
             (Some(reason), ..) => HandlingRules::held(reason),
@@ -236,10 +240,7 @@ impl<'r> LabelCollector<'r> {
 
 /// Whether a tag is more restrictive than TLP:GREEN.
 pub(crate) fn is_restriction(tag: &str) -> bool {
-    let mut warnings = Vec::new();
-    let mut reading = LabelCollector::new("tag", &mut warnings);
-    reading.tag(tag);
-    let stated = reading.finish();
+    let stated = StatedHandling::of_tag(tag);
     stated.tlp.max(stated.floor) > Some(Tlp::Green)
         || stated.held.is_some()
         || stated.groups.is_some()
@@ -255,10 +256,7 @@ pub(crate) fn printable(text: &str) -> String {
 pub(crate) fn read_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
     let label = match (field, value) {
         ("tlp", colour) => Label::of_colour(colour),
-        ("permitted_actions", actions) => match pap_of(actions) {
-            Some(pap) => Label::Pap(pap),
-            None => Label::Held(HeldReason::UnknownLabel),
-        },
+        ("permitted_actions", actions) => pap_of(actions).map_or(Label::Held(HeldReason::UnknownLabel), Label::Pap),
         ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
         ("attribution" | "provider_attribution", "must") => return reading.text("name the provider"),
         ("affected_party_notifications", "must-not") => return reading.text("do not notify affected parties"),

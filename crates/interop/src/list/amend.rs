@@ -22,12 +22,8 @@ impl FromStr for ListDate {
     type Err = IntakeError;
 
     fn from_str(text: &str) -> Result<Self, IntakeError> {
-        date::read(text).map(Self).ok_or_else(|| {
-            IntakeError::new(
-                format!("invalid date `{}`", printable(text)),
-                "write it like 2026-03-04 or 2026-03-04T12:00:00Z",
-            )
-        })
+        let hint = "write it like 2026-03-04 or 2026-03-04T12:00:00Z";
+        date::read(text).map(Self).ok_or_else(|| IntakeError::new(format!("invalid date `{}`", printable(text)), hint))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The values that a cell or a line begins with.
 
-use super::entry::{TypedListValue, takes_text};
+use super::entry::{ListValue, takes_text};
 use super::hint::TypeHint;
 use super::range;
 use crate::observable::refanged;
@@ -12,7 +12,7 @@ const REGISTRY_ROOTS: [&str; 6] = ["HKEY_", "HKCU\\", "HKLM\\", "HKCR\\", "HKU\\
 /// Some values, and the text after them.
 #[derive(Default)]
 pub(super) struct LeadingValues<'t> {
-    pub(super) entries: Vec<TypedListValue>,
+    pub(super) entries: Vec<ListValue>,
     pub(super) rest: &'t str,
 }
 
@@ -28,7 +28,7 @@ pub(super) fn is_values(cell: &str) -> bool {
 
 /// Whether a cell begins with an IP address or a network.
 pub(super) fn is_address(cell: &str) -> bool {
-    leading(cell, TypeHint::Any).entries.first().is_some_and(TypedListValue::is_address)
+    leading(cell, TypeHint::Any).entries.first().is_some_and(ListValue::is_address)
 }
 
 /// The values of a text whose type its column or its prefix states.
@@ -44,7 +44,7 @@ pub(super) fn stated(text: &str, hint: TypeHint) -> LeadingValues<'_> {
         TypeHint::Type(name) => takes_text(name),
         _ => values.entries.is_empty(),
     };
-    if let Some(entry) = is_whole_text.then(|| TypedListValue::of_text(text, hint)).flatten() {
+    if let Some(entry) = is_whole_text.then(|| ListValue::of_text(text, hint)).flatten() {
         values = LeadingValues { entries: vec![entry], rest: "" };
     }
     values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
@@ -59,7 +59,7 @@ pub(super) fn leading(text: &str, hint: TypeHint) -> LeadingValues<'_> {
     }
     while let Some((entries, rest)) = next(values.rest, hint) {
         // A name after a hash, or a file name after any value, is a description and not a further indicator.
-        let describes = |first: &TypedListValue, entry: &TypedListValue| {
+        let describes = |first: &ListValue, entry: &ListValue| {
             let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
             is_name && first.is_for_detection()
         };
@@ -76,37 +76,37 @@ pub(super) fn leading(text: &str, hint: TypeHint) -> LeadingValues<'_> {
 }
 
 /// A registry key, or a path under a heading for files. Both can have spaces.
-fn path(text: &str, hint: TypeHint) -> Option<TypedListValue> {
+fn path(text: &str, hint: TypeHint) -> Option<ListValue> {
     let bare = text.trim_start_matches('`');
     let is_path = || bare.starts_with(['%', '/', '~']) || bare.get(1..3) == Some(":\\");
     match hint {
         _ if [" -", " /", " (", "\t"].iter().any(|remark| bare.contains(remark)) => None,
         _ if REGISTRY_ROOTS.iter().any(|root| bare.starts_with(root)) => {
-            TypedListValue::of_text(text, TypeHint::Type("regkey"))
+            ListValue::of_text(text, TypeHint::Type("regkey"))
         }
-        TypeHint::File | TypeHint::Type("pdb") if is_path() => TypedListValue::of_text(text, hint),
+        TypeHint::File | TypeHint::Type("pdb") if is_path() => ListValue::of_text(text, hint),
         _ => None,
     }
 }
 
-fn next(text: &str, hint: TypeHint) -> Option<(Vec<TypedListValue>, &str)> {
+fn next(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)> {
     let (word, after) = piece(text);
     let (second, after_second) = piece(after.trim_start());
     let (third, after_third) = piece(after_second.trim_start());
     if let Some((entries, taken)) = range::read(&[word, second, third], hint) {
         return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
     }
-    let entry = TypedListValue::of(word, hint)?;
+    let entry = ListValue::of(word, hint)?;
     // A URL can have commas, and MISP writes a port as `|443`.
     if let Some(inside) = after.strip_prefix([',', ';', '|']) {
         let following = piece(inside).0;
         let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();
         let is_in_url =
-            refanged(word).contains("://") && !following.is_empty() && TypedListValue::of(following, hint).is_none();
+            refanged(word).contains("://") && !following.is_empty() && ListValue::of(following, hint).is_none();
         if is_port || is_in_url {
             let end = if is_port { word.len() + 1 + following.len() } else { text.find(' ').unwrap_or(text.len()) };
             let (whole, rest) = text.split_at_checked(end)?;
-            return Some((vec![TypedListValue::of(whole, hint)?], rest));
+            return Some((vec![ListValue::of(whole, hint)?], rest));
         }
     }
     Some((vec![entry], after))

@@ -7,7 +7,7 @@ use std::str::FromStr;
 pub(super) use feeds::is_abuse_report;
 
 use super::cell::{self, is_blank, short};
-use super::entry::TypedListValue;
+use super::entry::ListValue;
 use super::hint::{self, TypeHint, has_any, is_in, words};
 use super::layout::ColumnUse;
 use super::{handling, range};
@@ -188,9 +188,9 @@ impl ColumnChoice {
 pub(super) struct Column {
     pub(super) header: String,
     pub(super) meaning: ColumnMeaning,
-    /// Whether its header calls its values the attacker's.
+    /// Whether the header attributes the values to the attacker, as `C2 address` does.
     pub(super) is_hostile: bool,
-    /// Whether its header says how to read the signs in its cells.
+    /// Whether the header names a handling field, such as `TLP` or `Distribution`.
     pub(super) is_label_field: bool,
     /// Whether the cells are categories, even if `meaning` is overridden.
     pub(super) is_category: bool,
@@ -241,16 +241,10 @@ impl Column {
 
     pub(super) fn report(&self, at: usize) -> ColumnUse {
         use ColumnMeaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
-        ColumnUse {
-            number: at + 1,
-            name: short(&self.header),
-            meaning: self.meaning.name(),
-            shared: matches!(
-                self.meaning,
-                Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil
-            ),
-            decided_by: self.decided_by,
-        }
+        let Self { meaning, decided_by, .. } = *self;
+        let shared =
+            matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil);
+        ColumnUse { number: at + 1, name: short(&self.header), meaning: meaning.name(), shared, decided_by }
     }
 }
 
@@ -297,10 +291,8 @@ pub(super) fn columns(
     by_other_columns(&mut columns, sample);
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
-        if column.meaning == ColumnMeaning::Victim
-            && column.decided_by == "header"
-            && choice.meaning != ColumnMeaning::Victim
-        {
+        let names_victims = column.meaning == ColumnMeaning::Victim && column.decided_by == "header";
+        if names_victims && choice.meaning != ColumnMeaning::Victim {
             let header = printable(&column.header);
             let cause = format!("the column `{header}` names victims, and `--column` does not override that");
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
@@ -337,9 +329,8 @@ fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
 fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
-    let begins = |cell: &str, is: fn(&TypedListValue) -> bool| {
-        cell::leading(cell, TypeHint::Any).entries.first().is_some_and(is)
-    };
+    let begins =
+        |cell: &str, is: fn(&ListValue) -> bool| cell::leading(cell, TypeHint::Any).entries.first().is_some_and(is);
     let is_open =
         |(_, column): &(usize, &Column)| column.decided_by == "unknown" && !hint::is_third_party(&column.words);
     let open = || columns.iter().enumerate().filter(is_open).map(|(at, _)| at);

@@ -64,8 +64,8 @@ impl TypeAmbiguity {
 }
 
 /// A value with its MISP type.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TypedListValue {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ListValue {
     pub(super) type_name: &'static str,
     pub(super) value: String,
     pub(super) is_defanged: bool,
@@ -80,18 +80,9 @@ pub(super) struct TypedListValue {
     pub(super) has_unknown_role: bool,
 }
 
-impl TypedListValue {
-    pub(super) const fn new(type_name: &'static str, value: String) -> Self {
-        Self {
-            type_name,
-            value,
-            is_defanged: false,
-            is_announced: false,
-            has_hostile_heading: false,
-            doubt: None,
-            could_be_file: false,
-            has_unknown_role: false,
-        }
+impl ListValue {
+    pub(super) fn new(type_name: &'static str, value: String) -> Self {
+        Self { type_name, value, ..Self::default() }
     }
 
     /// Infers a word's type from its syntax. `hint` chooses among the possible types.
@@ -146,13 +137,10 @@ impl TypedListValue {
             |type_name, doubt: Option<TypeAmbiguity>| Self { doubt, ..Self::new(type_name, written.to_owned()) };
         let could_be_file = is_in(RARE_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged;
         let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
+        let expects_host = is_defanged && hint != TypeHint::File || matches!(hint, TypeHint::Host | TypeHint::Url);
         Some(match () {
             () if is_in(FILE_ENDINGS, ending) => other("filename", None),
-            () if is_public
-                && (is_defanged && hint != TypeHint::File || matches!(hint, TypeHint::Host | TypeHint::Url)) =>
-            {
-                host()
-            }
+            () if is_public && expects_host => host(),
             () if hint == TypeHint::File && (!is_public || could_be_file || is_in(AMBIGUOUS_ENDINGS, ending)) => {
                 other("filename", None)
             }
@@ -261,7 +249,7 @@ fn begins_with_host(text: &str, is_defanged: bool) -> bool {
     let host = text.split(['/', '?']).next().unwrap_or_default();
     let hint = if is_defanged { TypeHint::Host } else { TypeHint::Any };
     DomainName::read(host)
-        .is_none_or(|name| TypedListValue::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
+        .is_none_or(|name| ListValue::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
 }
 
 /// Recognises single-token values: JARM fingerprints, wallet addresses and browser extension ids.

@@ -6,12 +6,12 @@ use std::mem::take;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::entry::{TypeAmbiguity, TypedListValue};
+use super::entry::{ListValue, TypeAmbiguity};
 use super::labels::{ListLabels, Tag};
 use super::layout::LineOutcome;
 use super::links::{LinkStatistics, could_be_contact};
 use super::neighbours::{self, DefangStatistics, TextKind};
-use super::report::{LineLocation, LineNoteKind, ListReport};
+use super::report::{LineLocation, ListReport, NoteKind};
 use crate::intake::IntakeError;
 use crate::misp::UNKNOWN_ROLE_TAG;
 use crate::signs::{self, RestrictionSigns};
@@ -26,9 +26,8 @@ const BENIGN: &str = "marked as harmless in the source";
 
 #[derive(Default)]
 pub(super) struct ParsedRow {
-    pub(super) entries: Vec<TypedListValue>,
+    pub(super) entries: Vec<ListValue>,
     pub(super) comment: String,
-    /// The signs of restriction in the comment.
     pub(super) comment_signs: RestrictionSigns,
     /// The signs of restriction in the row's unshared text.
     pub(super) signs: RestrictionSigns,
@@ -46,7 +45,7 @@ pub(super) struct ParsedRow {
 
 impl ParsedRow {
     pub(super) fn mark_as_victims(&mut self) {
-        self.entries = take(&mut self.entries).into_iter().map(TypedListValue::of_victim).collect();
+        self.entries = take(&mut self.entries).into_iter().map(ListValue::of_victim).collect();
     }
 }
 
@@ -64,7 +63,7 @@ pub(super) enum LabelScope {
 }
 
 struct PendingAttribute {
-    entry: TypedListValue,
+    entry: ListValue,
     to_ids: Option<bool>,
     comment: String,
     labels: ListLabels,
@@ -97,7 +96,7 @@ pub(super) struct ListEventBuilder {
     section: ListLabels,
     /// The labels since the last value. If none follows, they are a footer.
     pending: ListLabels,
-    /// Restrictions followed only by contact data so far, which may be a footer, and the number of those contacts.
+    /// Restrictions that may be a footer, because only contact details have followed them, and the number of those details.
     footer: (ListLabels, usize),
     /// The values since the last blank line, and the restrictions below them.
     paragraph: (Vec<usize>, ListLabels),
@@ -121,7 +120,7 @@ impl ListEventBuilder {
 
     /// Whether any value is clearly an indicator, unlike a link or name, which ordinary prose can also have on its own line.
     pub(super) fn has_evident_value(&self) -> bool {
-        let is_evident = |entry: &TypedListValue| {
+        let is_evident = |entry: &ListValue| {
             entry.is_evident() || entry.type_name.starts_with("ip-") || entry.is_announced && entry.type_name != "link"
         };
         self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
@@ -142,7 +141,7 @@ impl ListEventBuilder {
         }
     }
 
-    /// Ends a nested file. Its label releases only its own values, but restricts all, since it may be a cover letter.
+    /// Ends a nested file. Its restrictions cover the whole list, as a cover letter's would; its permissions only its values.
     pub(super) fn end_file(&mut self, outer: OuterFile) {
         let own = std::mem::replace(&mut self.whole, outer.whole);
         self.whole.add(own.restrictions());
@@ -200,22 +199,18 @@ impl ListEventBuilder {
         row.unread.iter().for_each(|text| self.report.unread_cell(line, text));
         if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
             let what = "does not say whether its host is an attacker or a victim, so it waits for review";
-            self.report.note(LineNoteKind::UnknownRole, line, what, &entry.value);
+            self.report.note(NoteKind::UnknownRole, line, what, &entry.value);
         }
         if let Some(entry) = row.entries.first().filter(|_| labels.holds(self.whole) && !self.section.holds(self.whole))
         {
-            self.report.note(
-                LineNoteKind::Restriction,
-                line,
-                "may have a restriction, so it waits for review",
-                &entry.value,
-            );
+            let what = "may have a restriction, so it waits for review";
+            self.report.note(NoteKind::Restriction, line, what, &entry.value);
         }
         self.insert(ParsedRow { to_ids, ..row }, labels, reported)
     }
 
     /// Adds victims named in prose, so that the detectors also find them in comments.
-    pub(super) fn add_victims(&mut self, entries: Vec<TypedListValue>) -> Result<(), IntakeError> {
+    pub(super) fn add_victims(&mut self, entries: Vec<ListValue>) -> Result<(), IntakeError> {
         self.insert(ParsedRow { entries, ..ParsedRow::default() }, self.section, usize::MAX)
     }
 
@@ -223,8 +218,7 @@ impl ListEventBuilder {
     pub(super) fn add_hidden(&mut self, row: ParsedRow) -> Result<(), IntakeError> {
         let mut labels = self.labels_of(&row);
         labels.add(row.comment_signs);
-        let (victims, others): (Vec<TypedListValue>, Vec<TypedListValue>) =
-            row.entries.into_iter().partition(TypedListValue::is_victim);
+        let (victims, others): (Vec<_>, Vec<_>) = row.entries.into_iter().partition(ListValue::is_victim);
         for entry in others.into_iter().filter(|_| !labels.restrictions().is_empty()) {
             self.hidden.entry((entry.type_name, entry.value)).or_default().add(labels.restrictions());
         }
@@ -234,7 +228,7 @@ impl ListEventBuilder {
     fn labels_of(&mut self, row: &ParsedRow) -> ListLabels {
         let mut labels = self.section;
         labels.add(row.signs);
-        // The hub scans every comment again for ambiguous signs, so keep only those that it would miss.
+        // The hub later scans shared comments for phrases such as "do not share", so record only those that it would miss.
         let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
         labels.add(RestrictionSigns { suspected, ..row.comment_signs });
         labels.distribution = row.distribution;
@@ -272,9 +266,8 @@ impl ListEventBuilder {
             }
             self.text_bytes += entry.value.len() + comment.len();
             if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
-                let cause =
-                    format!("it has more than {ENTRIES_MAX} indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
-                return Err(IntakeError::new(cause, "publish it in parts"));
+                let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
+                return Err(IntakeError::more_than(ENTRIES_MAX, &unit));
             }
             let comment = comment.to_owned();
             self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, seen, valid_until, reported });
@@ -380,13 +373,13 @@ impl ListEventBuilder {
             }
             let line = self.report.correct(*reported, LineOutcome::Ambiguous);
             let what = format!("{}; to have it detected, {}", doubt.explain(), doubt.remedy());
-            self.report.note(LineNoteKind::Ambiguous, line, &what, &entry.value);
+            self.report.note(NoteKind::Ambiguous, line, &what, &entry.value);
         }
     }
 }
 
-fn outcome(entries: &[TypedListValue], to_ids: Option<bool>) -> LineOutcome {
-    let of = |entry: &TypedListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
+fn outcome(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
+    let of = |entry: &ListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
         _ if entry.is_victim() => LineOutcome::Victim,
         true => LineOutcome::Indicator,
         false => LineOutcome::Context,

@@ -37,18 +37,18 @@ pub(super) fn may_classify_threats(header: &[String]) -> bool {
 pub(super) fn is_threat(cell: &str) -> bool {
     let words = words(cell);
     let is_verdict = || has_any(&words, VERDICTS) || hint::is_hostile(&words) || hint::is_benign(&words);
-    let is_category = || category::read(cell).is_some_and(|it| it != crate::classification::ReportedHostRole::Unknown);
+    let is_category = || category::read(cell).is_some_and(|it| it != crate::classification::HostRole::Unknown);
     words.len() <= 3 && words != ["c2"] && !super::prose::may_restrict(cell) && (is_category() || is_verdict())
 }
 
-/// The signs in a cell below a header about handling.
+/// The restrictions in a cell of a column such as `Sharing`. Unrecognised text is suspected to mean TLP:RED.
 pub(super) fn read(header: &str, cell: &str) -> RestrictionSigns {
     let kind = signs::field_kind(header);
     let found = signs::in_field(if kind.is_some() { header } else { "handling" }, cell).and(signs::in_cell(cell));
     let is_understood = match kind {
         _ if found.tlp.max(found.suspected) >= Some(Tlp::Amber) => true,
         Some(FieldKind::Pap) => true,
-        // `Green (AT only)` says more than its colour.
+        // Extra words beside a colour, as in `Green (AT only)`, may be a further restriction.
         _ if !found.is_empty() => signs::without_signs(cell)
             .split_whitespace()
             .all(|word| word.eq_ignore_ascii_case("community") || is_in(UNLIMITED, &word.to_lowercase())),

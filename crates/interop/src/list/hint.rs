@@ -226,7 +226,7 @@ impl TypeHint {
         let small = text.trim().to_lowercase();
         Some(match known_type(&small) {
             Some("link") => Self::Reference,
-            // A list's `email` is the attacker's, which MISP's type of that name leaves open.
+            // Common types are read as words: in a list, `email` means the attacker's address, unlike MISP's type `email`.
             Some("domain" | "hostname" | "url" | "email" | "filename" | "md5" | "sha1" | "sha256" | "sha512")
             | None => match words.concat().as_str() {
                 "description" | "information" | "info" | "source" | "report" | "blog" => Self::Reference,

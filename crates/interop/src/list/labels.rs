@@ -52,7 +52,7 @@ impl ListLabels {
         Self { signs: RestrictionSigns { label: None, tlp, pap, ..self.signs }, ..self }
     }
 
-    /// Only the labels, which allow sharing and use.
+    /// Keeps only the explicit TLP and PAP labels, which permit sharing and use.
     pub(super) fn permissions(self) -> Self {
         RestrictionSigns { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..RestrictionSigns::default() }
             .into()
@@ -63,7 +63,7 @@ impl ListLabels {
         self.signs.tlp.max(self.signs.suspected) >= Some(Tlp::Amber)
     }
 
-    /// Whether an ambiguous sign needs review, given the enclosing labels `outer`.
+    /// Whether a phrase such as "do not share" needs review, because it may be stricter than the enclosing labels `outer`.
     pub(super) fn holds(self, outer: Self) -> bool {
         self.signs.suspected >= Some(Tlp::Amber) && self.signs.holds(outer.signs.tlp)
     }
@@ -112,7 +112,7 @@ pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage)
     Some(format!("in a code page other than {chosen} it says `{}`", short(reading.trim())))
 }
 
-/// The signs in a text about a list, where a restriction counts anywhere in a sentence.
+/// The restrictions in the prose around a list, where "confidential" counts even in the middle of a sentence.
 pub(super) fn in_prose(text: &str) -> RestrictionSigns {
     signs::by_line_of_list(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
 }
@@ -122,7 +122,7 @@ pub(super) fn restricting(signs: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { is_about_document: signs.is_about_document, ..ListLabels::from(signs).restrictions().signs }
 }
 
-/// The signs in a remark or a cell, where a colour also restricts as one of its parts: `C2, red`, `C2 RED`.
+/// The restrictions in a remark or cell. A bare colour counts as a TLP level, as in `C2, red` or `C2 RED`.
 pub(super) fn in_remark(text: &str) -> RestrictionSigns {
     let last = text.rsplit(' ').next().filter(|word| !word.contains(char::is_lowercase));
     let parts = text.split([',', ';', '|', '\t', '\n']).flat_map(|part| part.split(" - ")).chain(last);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::cell::{self, LeadingValues};
-use super::entry::{TypeAmbiguity, TypedListValue, is_sink};
+use super::entry::{ListValue, TypeAmbiguity, is_sink};
 use super::event::ParsedRow;
 use super::hint::{self, TypeHint, words};
 use super::labels::in_remark;
@@ -25,7 +25,6 @@ pub(super) fn is_comment(line: &str) -> bool {
     line.starts_with(['#', '!']) || line.starts_with("//") || line.starts_with("; ")
 }
 
-/// A line without its bullet or its number.
 pub(super) fn without_bullet(line: &str) -> &str {
     let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
     let rest = match after_number.strip_prefix(['.', ')']) {
@@ -53,7 +52,7 @@ pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     let (text, remark) = without_remark(&line);
     let mut row = ParsedRow::default();
     let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
-    // What follows a link is the rest of a sentence.
+    // Text after a value becomes its shared comment, unless the value is only a link within a sentence.
     let is_anchored = values.as_ref().is_some_and(|values| values.entries.iter().any(|it| it.type_name != "link"));
     let LeadingValues { entries, rest } = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
     row.entries = entries;
@@ -63,7 +62,7 @@ pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     let mut remarks = Vec::new();
     for part in rest.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
         match cell::leading(part, hint) {
-            LeadingValues { entries, rest: "" } if entries.first().is_some_and(TypedListValue::is_evident) => {
+            LeadingValues { entries, rest: "" } if entries.first().is_some_and(ListValue::is_evident) => {
                 row.entries.extend(entries)
             }
             _ => remarks.push(part),
@@ -77,7 +76,7 @@ pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
         let signs = in_remark(remark);
         describe(&mut row, remark);
         row.date = row.date.or_else(|| date::leading(remark));
-        if row.entries.iter().any(TypedListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
+        if row.entries.iter().any(ListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
             row.mark_as_victims();
         }
         if is_anchored {
@@ -105,11 +104,11 @@ pub(super) fn describe(row: &mut ParsedRow, remark: &str) {
     if !remark.contains(':') && signs::names_victim(remark) {
         row.mark_as_victims();
     }
-    if row.entries.iter().any(TypedListValue::is_digest)
+    if row.entries.iter().any(ListValue::is_digest)
         && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::named(&words)
     {
         for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
-            entry.type_name = TypedListValue::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
+            entry.type_name = ListValue::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
         }
     }
 }
@@ -135,14 +134,9 @@ fn ad_block(line: &str) -> Option<ParsedRow> {
     let to_ids = conditions().any(|option| option == "badfilter").then_some(false);
     let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
     let doubt = (is_conditional && to_ids.is_none() && rule.is_none()).then_some(TypeAmbiguity::ConditionalRule);
-    let entry = TypedListValue { is_announced: true, doubt, ..TypedListValue::of(target, TypeHint::Host)? };
-    Some(ParsedRow {
-        entries: vec![entry],
-        to_ids,
-        is_benign: rule.is_some(),
-        signs: signs::in_cell(options),
-        ..ParsedRow::default()
-    })
+    let entry = ListValue { is_announced: true, doubt, ..ListValue::of(target, TypeHint::Host)? };
+    let signs = signs::in_cell(options);
+    Some(ParsedRow { entries: vec![entry], to_ids, is_benign: rule.is_some(), signs, ..ParsedRow::default() })
 }
 
 /// Whether this is a hosts file line, including one for `localhost`, which yields no value.
@@ -204,7 +198,7 @@ fn prefixed<'t>(text: &'t str, outer: TypeHint, row: &mut ParsedRow) -> Option<L
         }
         values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
         if is_victim {
-            values.entries = values.entries.into_iter().map(TypedListValue::of_victim).collect();
+            values.entries = values.entries.into_iter().map(ListValue::of_victim).collect();
         }
         row.signs = signs::in_list_cell(prefix);
         row.unread.extend(prose::is_unread_remark(prefix).then(|| prefix.to_owned()));

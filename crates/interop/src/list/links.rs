@@ -1,6 +1,6 @@
 //! Distinguishes report links and contact addresses from indicators when the list does not label them.
 
-use super::entry::{TypeAmbiguity, TypedListValue};
+use super::entry::{ListValue, TypeAmbiguity};
 use super::hint::{has_any, is_in, words};
 
 /// With more plain URLs or mailboxes than this, they are taken to be indicators and not links or contacts.
@@ -14,7 +14,7 @@ const PAYLOAD_WORDS: &str = "apk aspx bat bin dat dll elf exe hta js msi php ps1
 const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents intel ncsc research soc threatintel";
 
 /// Whether a value can be part of a signature block.
-pub(super) fn could_be_contact(entry: &TypedListValue) -> bool {
+pub(super) fn could_be_contact(entry: &ListValue) -> bool {
     let is_site = entry.is_host() && (entry.value.starts_with("www.") || has_any(&words(&entry.value), CONTACTS));
     !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))
 }
@@ -25,7 +25,7 @@ pub(super) fn is_abuse_contact(mailbox: &str) -> bool {
 }
 
 /// The host and the text after the scheme, for a URL that is not defanged.
-fn plain_url(entry: &TypedListValue) -> Option<(&str, &str)> {
+fn plain_url(entry: &ListValue) -> Option<(&str, &str)> {
     let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
     let host = rest.split('/').next().filter(|host| host.ends_with(|c: char| c.is_ascii_alphabetic()))?;
     (entry.type_name == "url" && !entry.is_defanged).then_some((host, rest))
@@ -43,8 +43,8 @@ pub(super) struct LinkStatistics {
 }
 
 impl LinkStatistics {
-    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e TypedListValue> + Clone) -> Self {
-        let count = |is: fn(&TypedListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
+    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> Self {
+        let count = |is: fn(&ListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
         let urls = count(|entry| !entry.is_announced && plain_url(entry).is_some());
         let mailboxes = count(|entry| entry.type_name == "email-src");
         let first_indicator =
@@ -62,7 +62,7 @@ impl LinkStatistics {
     }
 
     /// Why the value at this position is more likely context.
-    pub(super) fn doubt(&self, position: usize, entry: &TypedListValue) -> Option<TypeAmbiguity> {
+    pub(super) fn doubt(&self, position: usize, entry: &ListValue) -> Option<TypeAmbiguity> {
         let is_open = !entry.is_announced && !entry.is_defanged;
         if entry.type_name == "email-src" {
             let is_contact = is_open

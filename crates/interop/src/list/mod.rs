@@ -81,7 +81,7 @@ pub(crate) struct ImportedList {
 /// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
 pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
-        return Err(IntakeError::new(format!("it has more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts"));
+        return Err(IntakeError::more_than(LIST_BYTES_MAX >> 20, "MiB"));
     }
     let mut reader = ListReader::new(options.columns);
     let mut decoder = Decoder::new(options.encoding);

@@ -1,6 +1,6 @@
 //! Uses neighbouring values to spot doubtful ones: a plain name in defanged text, or a domain among file names.
 
-use super::entry::TypedListValue;
+use super::entry::ListValue;
 use super::links::could_be_contact;
 
 /// Plain values that a mail can mention in passing.
@@ -30,7 +30,7 @@ pub(super) struct DefangStatistics {
 }
 
 impl DefangStatistics {
-    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e TypedListValue>) -> Self {
+    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e ListValue>) -> Self {
         let mut all = Self::default();
         for entry in entries.filter(|entry| entry.is_network()) {
             let counts = if entry.is_address() { &mut all.addresses } else { &mut all.names };
@@ -41,7 +41,7 @@ impl DefangStatistics {
     }
 
     /// Whether the author would have defanged this value if it were an indicator.
-    pub(super) fn excludes(&self, entry: &TypedListValue, kind: TextKind) -> bool {
+    pub(super) fn excludes(&self, entry: &ListValue, kind: TextKind) -> bool {
         let alike = if entry.is_address() { self.addresses } else { self.names };
         let is_exception = alike.plain <= alike.defanged;
         let defanged = self.names.defanged + self.addresses.defanged;
@@ -54,15 +54,15 @@ impl DefangStatistics {
     }
 }
 
-/// Hardly anybody defangs networks and IPv6 addresses.
-fn is_plain(entry: &TypedListValue) -> bool {
+/// Whether a value could have been defanged but is not. Networks and IPv6 addresses are exempt: few authors defang them.
+fn is_plain(entry: &ListValue) -> bool {
     let is_exempt = entry.has_hostile_heading || entry.is_address() && entry.value.contains([':', '/']);
     entry.is_network() && entry.doubt.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
 }
 
 /// Whether a paragraph lists files, so that `dropper.pl` is one too.
-pub(super) fn are_files<'e>(entries: impl Iterator<Item = &'e TypedListValue> + Clone) -> bool {
-    let count = |is: fn(&TypedListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
+pub(super) fn are_files<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> bool {
+    let count = |is: fn(&ListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
     let files = count(|entry| entry.type_name == "filename");
     let hosts = count(|entry| entry.is_network() && !entry.could_be_file);
     files >= 2 && files > 2 * hosts && 2 * files >= count(|entry| entry.could_be_file)

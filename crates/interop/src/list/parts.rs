@@ -79,10 +79,7 @@ impl DecodedFileWalker<'_, '_> {
             if !place.is_empty() {
                 self.reader.event.report.begin_sheet(&place.join(": "));
             }
-            let mut title = name;
-            if document.kind == ListFileKind::Workbook {
-                title = &sheet.name;
-            }
+            let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { name };
             if is_of_victims {
                 self.reader.event.label_all(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
                 title = VICTIMS;
@@ -118,13 +115,14 @@ impl DecodedFileWalker<'_, '_> {
             ListFileKind::Records => ("a marking", "a marking or description", "a comment"),
             _ => ("a page header or footer", "a document property", "a comment or text box"),
         };
+        let event = &mut self.reader.event;
         for TextFragment { place, text } in &document.metadata {
             // What a mail, a PDF or XML hides is mostly markup, or a copy of its text.
             let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
             match place {
-                TextLocation::Margin => self.reader.event.report.text_outside_lines(margin, text),
+                TextLocation::Margin => event.report.text_outside_lines(margin, text),
                 TextLocation::Body | TextLocation::Comment if has_comments => {
-                    self.reader.event.report.text_outside_lines(other, text)
+                    event.report.text_outside_lines(other, text)
                 }
                 _ => {}
             }
@@ -150,13 +148,9 @@ impl DecodedFileWalker<'_, '_> {
                 labels.add(ListLabels::from(in_prose(text)).restrictions());
             }
             if labels.is_strict() && !std::mem::replace(&mut self.has_named_restriction, true) {
-                self.reader
-                    .event
-                    .report
-                    .notes
-                    .push(format!("{place} restricts the list: `{}`", printable(text.trim())));
+                event.report.notes.push(format!("{place} restricts the list: `{}`", printable(text.trim())));
             }
-            self.reader.event.label_all(labels);
+            event.label_all(labels);
             self.text.extend([text.as_str(), "\n"]);
         }
     }

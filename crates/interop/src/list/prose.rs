@@ -2,7 +2,7 @@
 //!
 //! No word list knows every way to restrict a list. A line therefore passes only if it is recognised as harmless.
 
-use super::entry::TypedListValue;
+use super::entry::ListValue;
 use super::hint::{self, TypeHint, has_any, is_in, words};
 use crate::signs;
 
@@ -15,7 +15,7 @@ const TOPICS: &str = "activity adblock advisory analysis appendix apt attack att
                       campaigns campagne compromise contents decoy downloader exploit feed fraud implant incident infection \
                       infrastructure kampagne list liste loader lure malspam notes operation overview ransomware rat report \
                       scam scanner scanners scripts smishing spam stealer summary threat traffic trojan wallets wave welle";
-/// Words that say nothing by themselves.
+/// Filler words, months and weekdays, which any heading may contain.
 const GLUE: &str = "a additional an as at by compromised control daily de der des du et fake for from in infected known kw last \
                     new observed on other page recent second seen stage suspicious table the today und used vom von week weekly \
                     with woche utc gmt january february march april may june july august september october november december \
@@ -58,7 +58,7 @@ pub(super) fn is_closing(line: &str) -> bool {
     let (formula, rest) = line.split_once([',', '/', '|']).unwrap_or((line, ""));
     let words = words(formula);
     let is_formula = |last: &String| is_in(CLOSING_ENDS, last) || is_in(CLOSINGS, &words.concat());
-    // Not "Thanks, here they are:".
+    // Only a name may follow the closing phrase, so "Thanks, here they are:" does not end the mail.
     let is_name = !rest.trim_start().starts_with(char::is_lowercase) && !line.ends_with(':');
     line.starts_with(char::is_alphabetic)
         && is_name
@@ -88,7 +88,7 @@ pub(super) fn is_unread_remark(text: &str) -> bool {
         && !hint::is_benign(&words(text))
 }
 
-/// Whether a line without indicators is a title, a usual heading, a label or a formula. `name` is that of its file.
+/// Whether a line without indicators needs no review: a title, heading, label or greeting. `name` is the file's name.
 pub(super) fn is_understood(line: &str, name: &str) -> bool {
     if line.len() > HEADING_BYTES_MAX {
         return false;
@@ -99,7 +99,7 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
         return true;
     }
     let tokens: Vec<&str> =
-        line.split_whitespace().filter(|token| TypedListValue::of(token, TypeHint::Any).is_none()).collect();
+        line.split_whitespace().filter(|token| ListValue::of(token, TypeHint::Any).is_none()).collect();
     let text = tokens.join(" ");
     let is_property = |key: &str| words(key).last().is_some_and(|last| is_in(PROPERTIES, last));
     let (key, rest) = key_and_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));
@@ -111,7 +111,7 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
         && parts.all(|part| is_heading(part, false))
 }
 
-/// Whether a phrase has only known words, or a topic and a name.
+/// Whether a phrase is a harmless heading: all words are known ("C2 domains"), apart from a short name ("Emotet C2 domains").
 fn is_heading(phrase: &str, has_topic: bool) -> bool {
     // Strip words such as "secret" only if they were recognised as a sign of restriction.
     let has_sign = !signs::in_cell(phrase).is_empty();

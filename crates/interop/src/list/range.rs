@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Net, Ipv4Subnets, Ipv6Subnets};
 
-use super::entry::{TypedListValue, is_sink};
+use super::entry::{ListValue, is_sink};
 use super::hint::TypeHint;
 use crate::observable::{refanged, unwrapped};
 
@@ -13,7 +13,7 @@ const ADDRESS_BYTES_MAX: usize = 64;
 const DASHES: [char; 3] = ['-', '–', '—'];
 
 /// Parses a range at the start of `words`, and returns it with the number of words consumed.
-pub(super) fn read(words: &[&str], hint: TypeHint) -> Option<(Vec<TypedListValue>, usize)> {
+pub(super) fn read(words: &[&str], hint: TypeHint) -> Option<(Vec<ListValue>, usize)> {
     let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
     let (networks, taken) = if let Some((from, to)) = first.split_once(DASHES) {
         let from = address(from)?;
@@ -35,7 +35,7 @@ pub(super) fn read(words: &[&str], hint: TypeHint) -> Option<(Vec<TypedListValue
 }
 
 /// The range in two cells.
-pub(super) fn of_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<TypedListValue>> {
+pub(super) fn of_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<ListValue>> {
     let from = address(from)?;
     let to = address(to)?;
     Some(entries(masked(from, to).or_else(|| between(from, to))?, hint))
@@ -46,8 +46,8 @@ pub(super) fn is_network(from: &str, to: &str) -> bool {
     address(from).zip(address(to)).and_then(|(from, to)| pair(from, to)).is_some()
 }
 
-fn entries(networks: Vec<IpNet>, hint: TypeHint) -> Vec<TypedListValue> {
-    networks.iter().filter_map(|network| TypedListValue::of(&network.to_string(), hint)).collect()
+fn entries(networks: Vec<IpNet>, hint: TypeHint) -> Vec<ListValue> {
+    networks.iter().filter_map(|network| ListValue::of(&network.to_string(), hint)).collect()
 }
 
 fn address(word: &str) -> Option<IpAddr> {
@@ -58,7 +58,7 @@ fn address(word: &str) -> Option<IpAddr> {
     })
 }
 
-/// `203.000.113.007`. Some programs read such numbers as octal, so `010` is ambiguous and `007` is not.
+/// Parses an address such as `203.000.113.007`. Rejects `010`, which some programs read as octal 8.
 fn zero_padded(word: &str) -> Option<Ipv4Addr> {
     let octet = |text: &str| text.parse::<u8>().ok().filter(|number| *number < 8 || !text.starts_with('0'));
     let octets: Vec<u8> = word.split('.').map(octet).collect::<Option<_>>()?;
@@ -81,7 +81,7 @@ fn between(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
     Some(networks.collect())
 }
 
-/// `a - b` can also be two hosts that talked to each other. It is a range within one /24, or from `.0` to `.255`.
+/// Reads `a - b` as a range if it stays within one /24 or runs from `.0` to `.255`. Otherwise it may be a connection.
 fn near(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
     let is_range = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {

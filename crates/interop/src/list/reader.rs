@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::column::{ColumnChoice, ColumnMeaning};
-use super::entry::{TypeAmbiguity, TypedListValue};
+use super::entry::{ListValue, TypeAmbiguity};
 use super::event::{LabelScope, ListEventBuilder, ParsedRow};
 use super::hint::{self, TypeHint, words};
 use super::labels::{ListLabels, restricting};
@@ -12,7 +12,7 @@ use super::line::{self, ROLE_WORDS_MAX, is_comment, without_bullet};
 use super::neighbours::TextKind;
 use super::prose::{self, key_and_value};
 use super::record::{Separator, is_decoration};
-use super::report::LineNoteKind;
+use super::report::NoteKind;
 use super::section::{self, SectionContext};
 use super::table::{self, Header, Table, TableRow};
 use super::{cell, date, handling};
@@ -27,6 +27,7 @@ const TABLES_MAX: usize = 10_000;
 /// A line with more words is a sentence.
 const PHRASE_WORDS_MAX: usize = 6;
 
+#[derive(Default)]
 pub(super) struct ListReader<'c> {
     pub(super) event: ListEventBuilder,
     /// Lines that are neither values, nor headings, nor comments.
@@ -45,8 +46,9 @@ pub(super) struct ListReader<'c> {
     pub(super) candidates: Vec<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum PreviousLine {
+    #[default]
     Blank,
     Text,
     Row,
@@ -68,20 +70,8 @@ struct LineCursor<'t> {
 
 impl<'c> ListReader<'c> {
     pub(super) fn new(choices: &'c [ColumnChoice]) -> Self {
-        Self {
-            event: ListEventBuilder::default(),
-            other_lines: 0,
-            choices,
-            unused_choices: (0..choices.len()).collect(),
-            lines_left: LINES_MAX,
-            searches_left: TABLES_MAX,
-            name: String::new(),
-            section: SectionContext::default(),
-            table: None,
-            is_interrupted: false,
-            previous: PreviousLine::Blank,
-            candidates: Vec::new(),
-        }
+        let unused_choices = (0..choices.len()).collect();
+        Self { choices, unused_choices, lines_left: LINES_MAX, searches_left: TABLES_MAX, ..Self::default() }
     }
 
     /// Reads a text or a sheet. Its name is its first heading. Hidden lines are read for labels only.
@@ -111,13 +101,9 @@ impl<'c> ListReader<'c> {
 
     /// Fails if a `--column` option matched no column, so that it is not silently ignored.
     pub(super) fn check_choices(&self) -> Result<(), IntakeError> {
-        match self.unused_choices.first().and_then(|at| self.choices.get(*at)) {
-            Some(choice) => Err(IntakeError::new(
-                format!("it has no column `{}`", printable(&choice.name)),
-                "a dry run without `--column` shows the columns with their numbers",
-            )),
-            None => Ok(()),
-        }
+        let Some(choice) = self.unused_choices.first().and_then(|at| self.choices.get(*at)) else { return Ok(()) };
+        let hint = "a dry run without `--column` shows the columns with their numbers";
+        Err(IntakeError::new(format!("it has no column `{}`", printable(&choice.name)), hint))
     }
 
     /// Reads a line or multi-line row, and returns the number of lines consumed.
@@ -230,11 +216,8 @@ impl<'c> ListReader<'c> {
         if row.entries.is_empty() || is_heading {
             match filled.as_slice() {
                 [title] if unread.is_none() || is_heading || !title.contains('.') => {
-                    let signs = if record.lines == 1 && cursor.signs.is_empty() && title.len() > 20 {
-                        cursor.signs
-                    } else {
-                        signs
-                    };
+                    let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
+                    let signs = if is_plain_prose { cursor.signs } else { signs };
                     self.text(LineCursor { line: title, signs, ..cursor })?;
                     self.is_interrupted = false;
                 }
@@ -257,12 +240,8 @@ impl<'c> ListReader<'c> {
             return Ok(record.lines);
         }
         if let Some(cell) = unread {
-            self.event.report.note(
-                LineNoteKind::Partial,
-                line,
-                "has a cell that is not understood and not shared",
-                &cell,
-            );
+            let what = "has a cell that is not understood and not shared";
+            self.event.report.note(NoteKind::Partial, line, what, &cell);
             if cell.contains(' ') {
                 self.event.report.unread_line(line, &cell);
             }
@@ -271,7 +250,7 @@ impl<'c> ListReader<'c> {
         let is_hostile = self.table.iter().flat_map(|table| &table.columns).any(|column| column.is_hostile);
         row.is_benign |= self.section.is_benign && !is_hostile;
         if record.cells.len() == 1 && self.table.as_ref().is_some_and(|table| table.columns.len() > 1) {
-            // It may be the address in a footer.
+            // A lone value below a wide table may be a contact address in the footer.
             row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
         }
         self.add(cursor, row)?;
@@ -289,7 +268,8 @@ impl<'c> ListReader<'c> {
                 return Ok(false);
             }
         }
-        self.spend_search()?;
+        let too_many = || IntakeError::more_than(TABLES_MAX, "tables");
+        self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
         let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
         self.set_table(table);
         self.section.is_signature &= header.known < 2;
@@ -310,12 +290,6 @@ impl<'c> ListReader<'c> {
         self.searches_left -= 1;
         let table = Table::without_header(cursor.lines, self.choices)?;
         Ok(table.map(|table| self.set_table(table)).is_some())
-    }
-
-    fn spend_search(&mut self) -> Result<(), IntakeError> {
-        let too_many = || IntakeError::new(format!("it has more than {TABLES_MAX} tables"), "publish it in parts");
-        self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
-        Ok(())
     }
 
     fn set_table(&mut self, table: Table) {
@@ -372,7 +346,7 @@ impl<'c> ListReader<'c> {
         let stated = field.and_then(|(key, value)| handling::in_line(key, value));
         signs = signs.and(stated.unwrap_or_default());
         let has_value = line.split_whitespace().take(100).any(|word| {
-            TypedListValue::of(word, TypeHint::Any)
+            ListValue::of(word, TypeHint::Any)
                 .is_some_and(|it| it.is_for_detection() && it.type_name != "url" || it.is_defanged)
         });
         let is_mistyped = word_count == 1 && line.contains(|c: char| c.is_ascii_digit()) && line.len() > 8;
@@ -387,12 +361,8 @@ impl<'c> ListReader<'c> {
         let time = date::leading(line);
         let is_lost_value = has_value || is_mistyped && time.is_none() || !line.contains(char::is_alphanumeric);
         let outcome = match () {
-            () if stated.is_some() && signs.tlp.is_none()
-                || line::is_of_hosts_file(line)
-                || line::is_ad_block_rule(line) =>
-            {
-                LineOutcome::Text
-            }
+            () if stated.is_some() && signs.tlp.is_none() => LineOutcome::Text,
+            () if line::is_of_hosts_file(line) || line::is_ad_block_rule(line) => LineOutcome::Text,
             () if is_lost_value && !is_marked && !is_known && signs.is_empty() => LineOutcome::NotUnderstood,
             () => self.outcome_of_text(line, signs),
         };
@@ -428,7 +398,7 @@ impl<'c> ListReader<'c> {
     }
 
     fn outcome_of_text(&self, line: &str, signs: RestrictionSigns) -> LineOutcome {
-        // A line that is only a restriction stamp has already been applied.
+        // A line such as "CONFIDENTIAL" has already restricted the list, so it counts as understood.
         let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
         if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
     }
@@ -451,7 +421,7 @@ impl<'c> ListReader<'c> {
         }
     }
 
-    /// A hidden row is not shared. What it says restricts its own values where they are repeated, or else the list.
+    /// Reads a hidden row, which is not shared. Its labels apply to visible copies of its values or, without values, to all.
     fn hidden(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
         if self.table.is_none() && self.begin_table(cursor, true)? {
             return Ok(());
@@ -461,21 +431,17 @@ impl<'c> ListReader<'c> {
             Some(table) => Some(table.row(&cells, &self.section).row),
             None => line::read(cursor.line, self.section.hint()),
         };
-        match row.filter(|row| !row.entries.is_empty()) {
-            Some(row) => {
-                self.record(cursor, LineOutcome::Hidden, row.signs.into());
-                self.event.add_hidden(row)
-            }
-            None => {
-                let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
-                self.section.title(cursor.line);
-                if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
-                    self.event.report.unread_cell(self.event.report.at(cursor.number), cursor.line);
-                }
-                self.heading(cursor, restricting(signs), LabelScope::List, LineOutcome::Hidden);
-                Ok(())
-            }
+        if let Some(row) = row.filter(|row| !row.entries.is_empty()) {
+            self.record(cursor, LineOutcome::Hidden, row.signs.into());
+            return self.event.add_hidden(row);
         }
+        let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
+        self.section.title(cursor.line);
+        if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
+            self.event.report.unread_cell(self.event.report.at(cursor.number), cursor.line);
+        }
+        self.heading(cursor, restricting(signs), LabelScope::List, LineOutcome::Hidden);
+        Ok(())
     }
 
     fn heading(&mut self, cursor: LineCursor<'_>, signs: RestrictionSigns, reach: LabelScope, outcome: LineOutcome) {
@@ -484,7 +450,7 @@ impl<'c> ListReader<'c> {
         if labels.holds(ListLabels::default()) {
             let line = self.event.report.at(cursor.number);
             let what = "may be a restriction, so the values wait for review";
-            self.event.report.note(LineNoteKind::Restriction, line, what, cursor.line);
+            self.event.report.note(NoteKind::Restriction, line, what, cursor.line);
         }
         self.record(cursor, outcome, labels);
     }
@@ -494,7 +460,7 @@ impl<'c> ListReader<'c> {
         let line = report.at(cursor.number);
         report.line(line, outcome, labels);
         if outcome == LineOutcome::NotUnderstood {
-            report.note(LineNoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
+            report.note(NoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
             // A mistyped address or hash restricts nothing.
             if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
                 || cursor.line.contains("??")
@@ -506,5 +472,5 @@ impl<'c> ListReader<'c> {
 }
 
 pub(super) fn too_many_lines() -> IntakeError {
-    IntakeError::new(format!("it has more than {LINES_MAX} lines or rows"), "publish it in parts")
+    IntakeError::more_than(LINES_MAX, "lines or rows")
 }

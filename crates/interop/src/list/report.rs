@@ -22,7 +22,7 @@ pub(super) struct LineLocation {
 
 /// The kinds of notes about single lines, in the order in which they are given.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LineNoteKind {
+pub(super) enum NoteKind {
     Restriction,
     NotUnderstood,
     Ambiguous,
@@ -31,12 +31,14 @@ pub(super) enum LineNoteKind {
     UnknownRole,
 }
 
+type ReportedLine = (LineLocation, LineOutcome, ListLabels);
+
 #[derive(Default)]
 pub(super) struct ListReport {
     sheets: Vec<String>,
     columns: Vec<ColumnUse>,
     known_columns: HashSet<ColumnUse>,
-    lines: Vec<(LineLocation, LineOutcome, ListLabels)>,
+    lines: Vec<ReportedLine>,
     quoted: [Vec<String>; 6],
     unread: Vec<UnreadLine>,
     known_unread: HashSet<String>,
@@ -105,7 +107,7 @@ impl ListReport {
     /// Records a part of a line that a person has to read, and warns about it.
     pub(super) fn unread_cell(&mut self, line: LineLocation, text: &str) {
         if self.add_unread(self.place(line), text) {
-            self.note(LineNoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
+            self.note(NoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
         }
     }
 
@@ -113,7 +115,7 @@ impl ListReport {
     pub(super) fn text_outside_lines(&mut self, place: &str, text: &str) {
         for line in text.split(['\n', '\t']).filter(|line| !prose::is_understood(line, "")) {
             if self.add_unread(place.to_owned(), line) {
-                self.quote(LineNoteKind::UnreadCell, place, "is not understood and not shared", line);
+                self.quote(NoteKind::UnreadCell, place, "is not understood and not shared", line);
             }
         }
     }
@@ -132,11 +134,11 @@ impl ListReport {
         true
     }
 
-    pub(super) fn note(&mut self, kind: LineNoteKind, line: LineLocation, what: &str, quote: &str) {
+    pub(super) fn note(&mut self, kind: NoteKind, line: LineLocation, what: &str, quote: &str) {
         self.quote(kind, &self.place(line), what, quote);
     }
 
-    fn quote(&mut self, kind: LineNoteKind, place: &str, what: &str, quote: &str) {
+    fn quote(&mut self, kind: NoteKind, place: &str, what: &str, quote: &str) {
         if let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) {
             notes.push(format!("{place} {what}: `{}`", legible(quote, QUOTED_CHARS_MAX)));
         }
@@ -165,20 +167,15 @@ impl ListReport {
         (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)
     }
 
-    fn runs(
-        &self,
-        lines: &[(LineLocation, LineOutcome, ListLabels)],
-        follows: fn(usize, usize) -> bool,
-    ) -> Vec<LineRun> {
+    fn runs(&self, lines: &[ReportedLine], follows: fn(usize, usize) -> bool) -> Vec<LineRun> {
         let runs =
             lines.chunk_by(|a, b| (a.0.sheet, a.1, a.2) == (b.0.sheet, b.1, b.2) && follows(a.0.number, b.0.number));
-        let run = |run: &[(LineLocation, LineOutcome, ListLabels)]| {
+        let run = |run: &[ReportedLine]| {
             let (first, outcome, labels) = run.first()?;
             let (last, ..) = run.last()?;
             let sheet = first.sheet.and_then(|sheet| self.sheets.get(sheet)).cloned();
-            let first = first.number;
-            let last = last.number;
-            Some(LineRun { sheet, first, last, outcome: *outcome, labels: labels.describe() })
+            let labels = labels.describe();
+            Some(LineRun { sheet, first: first.number, last: last.number, outcome: *outcome, labels })
         };
         runs.filter_map(run).collect()
     }

@@ -2,15 +2,15 @@
 
 use super::category::{AMBIGUOUS, is_of_victims, read};
 use super::column::{Column, ColumnMeaning};
-use super::entry::TypedListValue;
+use super::entry::ListValue;
 use super::hint::is_in;
-use crate::classification::ReportedHostRole;
+use crate::classification::HostRole;
 
-/// The ambiguous words that do not indicate a victim even next to an address.
+/// Categories that name malware. Outside abuse reports, they never mean that the row's host is a victim.
 const MALWARE_KINDS: &str = "backdoor ransomware";
 
-/// The role of a row's hosts. In an abuse report, the default is [`ReportedHostRole::Unknown`].
-pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<ReportedHostRole> {
+/// The role of a row's hosts. In an abuse report, the default is [`HostRole::Unknown`].
+pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<HostRole> {
     let all = || columns.iter().zip(cells).map(|(column, cell)| (column, cell.as_str()));
     let categories = || all().filter(|(column, _)| column.is_category).map(|(_, cell)| cell);
     let remarks = || {
@@ -23,41 +23,31 @@ pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool
     let counts = |cell: &str| {
         is_abuse_report || !is_in(if has_address() { MALWARE_KINDS } else { AMBIGUOUS }, &cell.to_lowercase())
     };
-    if categories().any(|cell| read(cell) == Some(ReportedHostRole::Victim) && counts(cell))
+    if categories().any(|cell| read(cell) == Some(HostRole::Victim) && counts(cell))
         || remarks().any(is_of_victims) && has_address()
     {
-        return Some(ReportedHostRole::Victim);
+        return Some(HostRole::Victim);
     }
     if !is_abuse_report {
         return None;
     }
     let stated = match categories().next() {
-        Some(_) => categories().filter_map(read).find(|source| *source != ReportedHostRole::Unknown),
+        Some(_) => categories().filter_map(read).find(|source| *source != HostRole::Unknown),
         None => remarks().filter(|cell| !cell.contains(['.', ':'])).find_map(read),
     };
-    Some(stated.unwrap_or(ReportedHostRole::Unknown))
+    Some(stated.unwrap_or(HostRole::Unknown))
 }
 
-/// Applies the category of a row to one of its values.
-pub(super) fn apply(
-    source: ReportedHostRole,
-    column: &Column,
-    entry: TypedListValue,
-    is_abuse_report: bool,
-) -> TypedListValue {
+pub(super) fn apply(source: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
     match source {
         _ if column.is_hostile => entry,
         // Treat the hash as victim data: sharing it would export the row's comment, and a certificate hash identifies its host.
-        ReportedHostRole::Victim if is_abuse_report && entry.is_digest() => {
-            TypedListValue { type_name: "target-external", ..entry }
+        HostRole::Victim if is_abuse_report && entry.is_digest() => ListValue { type_name: "target-external", ..entry },
+        HostRole::Victim => entry.of_victim(),
+        HostRole::Attacker if entry.type_name == "ip-dst" && column.header == "source.ip" => {
+            ListValue { type_name: "ip-src", ..entry }
         }
-        ReportedHostRole::Victim => entry.of_victim(),
-        ReportedHostRole::Attacker if entry.type_name == "ip-dst" && column.header == "source.ip" => {
-            TypedListValue { type_name: "ip-src", ..entry }
-        }
-        ReportedHostRole::Unknown => {
-            TypedListValue { has_unknown_role: !entry.is_evident() && !column.states_role(), ..entry }
-        }
+        HostRole::Unknown => ListValue { has_unknown_role: !entry.is_evident() && !column.states_role(), ..entry },
         _ => entry,
     }
 }

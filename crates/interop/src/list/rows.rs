@@ -74,10 +74,7 @@ fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
     if file.len() > bytes_max {
         return Err(IntakeError::new(format!("it has more than {} MiB", bytes_max >> 20), "split the file"));
     }
-    let with_hint = |mut error: IntakeError| {
-        error.hint = "save it as CSV in UTF-8";
-        error
-    };
+    let with_hint = |error: IntakeError| IntakeError { hint: "save it as CSV in UTF-8", ..error };
     if workbook::is_workbook(&file) {
         let sheets = workbook::read(&file).map_err(with_hint)?.sheets;
         return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map(|sheet| sheet.text).unwrap_or_default());

@@ -22,7 +22,7 @@ pub(super) struct SectionContext {
     pub(super) is_signature: bool,
     /// Whether any content has followed the last heading.
     has_content: bool,
-    /// Whether the last line is a sentence that a link completes.
+    /// Whether the previous line announces a link, as "Details are in our blog post:" does.
     expects_link: bool,
     /// Whether the last line is an unfinished sentence about URLs, which the next line may complete.
     announces_urls: bool,

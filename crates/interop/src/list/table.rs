@@ -4,7 +4,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::cell::{self, is_blank};
 use super::column::{Column, ColumnChoice, ColumnMeaning, columns, is_abuse_report};
-use super::entry::TypedListValue;
+use super::entry::ListValue;
 use super::event::ParsedRow;
 use super::hint::{self, TypeHint, is_in, words};
 use super::labels::{in_remark, restricting};
@@ -12,7 +12,7 @@ use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{COLUMNS_MAX, SEPARATORS, Separator, is_decoration};
 use super::section::SectionContext;
 use super::{date, handling, prose, range, row_category};
-use crate::classification::ReportedHostRole;
+use crate::classification::HostRole;
 use crate::intake::IntakeError;
 use crate::intelmq::is_dotted_field;
 use crate::signs::{self, RestrictionSigns};
@@ -65,9 +65,12 @@ fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec
         .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
 }
 
-/// The unclear signs in a cell that may be part of a sentence.
-fn in_sentence(cell: &str) -> RestrictionSigns {
-    RestrictionSigns { suspected: signs::in_list_cell(cell).suspected, ..RestrictionSigns::default() }
+/// The signs of restriction in cells that may be one sentence, split at its commas.
+fn in_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
+    cells.fold(RestrictionSigns::default(), |all, cell| {
+        let suspected = signs::in_list_cell(cell).suspected;
+        all.and(signs::in_text(cell)).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
+    })
 }
 
 fn is_sentence(text: &str) -> bool {
@@ -105,10 +108,8 @@ impl Header {
         let next = rows(below, separator).next()?;
         let fits = next.len() == cells.len();
         // A sentence such as "During the infection, victims are asked for their password." is not a header.
-        if is_sentence(text)
-            && !has_bars
-            && !rows(below, separator).take(3).flatten().any(|cell| cell::is_values(&cell))
-        {
+        let precedes_values = || rows(below, separator).take(3).flatten().any(|cell| cell::is_values(&cell));
+        if is_sentence(text) && !has_bars && !precedes_values() {
             return None;
         }
         let is_header = if meanings.iter().any(|meaning| meaning.has_values()) || names_victims {
@@ -128,7 +129,7 @@ impl Header {
         is_header.then_some(Self { separator, known: meanings.len(), names_victims, cells })
     }
 
-    /// Cells that may be a sentence, which its commas made look like a header.
+    /// Header cells that need review, because the line may really be a sentence with commas.
     pub(super) fn unread(&self) -> impl Iterator<Item = &String> {
         let words_max = if self.known == 0 { 2 } else { ROLE_WORDS_MAX };
         let is_prose =
@@ -141,11 +142,7 @@ impl Header {
         let is_field = |cell: &&String| {
             matches!(ColumnMeaning::of(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
         };
-        self.cells
-            .iter()
-            .filter(|cell| !is_field(cell))
-            .map(|cell| signs::in_text(cell).and(in_sentence(cell)))
-            .fold(RestrictionSigns::default(), RestrictionSigns::and)
+        in_sentence(self.cells.iter().filter(|cell| !is_field(cell)))
     }
 }
 
@@ -201,7 +198,7 @@ impl Table {
     pub(super) fn row(&mut self, cells: &[String], section: &SectionContext) -> TableRow {
         let has_category = self.columns.iter().any(|column| column.is_category);
         let source = row_category::of_row(&self.columns, cells, self.is_abuse_report)
-            .filter(|source| *source != ReportedHostRole::Unknown || has_category || !section.is_of_attackers);
+            .filter(|source| *source != HostRole::Unknown || has_category || !section.is_of_attackers);
         let mut row = ParsedRow::default();
         let mut unread = None;
         let mut victims = Vec::new();
@@ -210,12 +207,8 @@ impl Table {
         let is_shifted = cells.iter().skip(width.max(self.columns.len())).any(|cell| !cell.is_empty());
         // In a label column such as `Sharing`, "None" is an instruction and not a blank.
         let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
-        let filled = || {
-            cells
-                .iter()
-                .enumerate()
-                .filter(|(at, cell)| !is_blank(cell) || is_label(*at) && cell.eq_ignore_ascii_case("none"))
-        };
+        let is_instruction = |at: usize, cell: &str| is_label(at) && cell.eq_ignore_ascii_case("none");
+        let filled = || cells.iter().enumerate().filter(|(at, cell)| !is_blank(cell) || is_instruction(*at, cell));
         let meaning = |at: usize| self.columns.get(at).map_or(ColumnMeaning::Ignore, |column| column.meaning);
         let stated = filled().find(|(at, _)| meaning(*at) == ColumnMeaning::Type).map_or("", |(_, cell)| cell);
         let stated = StatedRowType::of(stated);
@@ -270,7 +263,7 @@ impl Table {
                         entries = entries.into_iter().map(apply).collect();
                     }
                     if section.is_of_victims() && !column.is_some_and(|column| column.is_hostile) {
-                        entries = entries.into_iter().map(TypedListValue::of_victim).collect();
+                        entries = entries.into_iter().map(ListValue::of_victim).collect();
                     }
                     row.entries.extend(entries);
                     remarks.push(rest);
@@ -289,9 +282,9 @@ impl Table {
                 ColumnMeaning::Victim if flag(cell) == Some(true) && !cell.starts_with('1') => {
                     remarks.push("victim".to_owned())
                 }
-                // An infected host talks to a sinkhole, or to a server that another row may list.
+                // Skip the destination of an infected host: it is a sinkhole or the attacker's server, not another victim.
                 ColumnMeaning::Victim
-                    if source == Some(ReportedHostRole::Victim)
+                    if source == Some(HostRole::Victim)
                         && !row.entries.is_empty()
                         && column.is_some_and(Column::is_destination) => {}
                 ColumnMeaning::Victim => victims.extend(victim(cell)),
@@ -315,11 +308,8 @@ impl Table {
                     if cell.split_whitespace().nth(ROLE_WORDS_MAX).is_none() =>
                 {
                     // MISP's category for victims.
-                    remarks.push(if cell.eq_ignore_ascii_case("Targeting data") {
-                        "victim".to_owned()
-                    } else {
-                        cell.clone()
-                    });
+                    let is_target = cell.eq_ignore_ascii_case("Targeting data");
+                    remarks.push(if is_target { "victim".to_owned() } else { cell.clone() });
                 }
                 _ => {}
             }
@@ -333,7 +323,7 @@ impl Table {
         if stated.is_third_party || is_shifted && self.has(ColumnMeaning::Victim) {
             row.mark_as_victims();
         }
-        if source == Some(ReportedHostRole::Informational) {
+        if source == Some(HostRole::Informational) {
             row.to_ids.get_or_insert(false);
         }
         row.entries.extend(victims);
@@ -343,7 +333,7 @@ impl Table {
         TableRow { row, unread }
     }
 
-    /// The signs that a row without values imposes on other rows. The label of a mistyped indicator applies only to that row.
+    /// The restrictions that a row without values imposes on other rows. The TLP cell of a mistyped indicator is ignored.
     pub(super) fn heading_signs(&self, cells: &[String]) -> RestrictionSigns {
         let filled: Vec<(usize, &String)> = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()).collect();
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
@@ -351,25 +341,18 @@ impl Table {
         match filled.as_slice() {
             [(_, cell)] => signs::in_list_cell(cell),
             [(_, key), (at, value)] if is_words || !is_label(*at) => {
-                let pair = if signs::field_kind(key).is_some() {
-                    signs::in_field(key, value)
-                } else {
-                    signs::in_list_cell(key)
-                };
+                let is_field = signs::field_kind(key).is_some();
+                let pair = if is_field { signs::in_field(key, value) } else { signs::in_list_cell(key) };
                 pair.and(signs::in_list_cell(value)).and(handling::in_line(key, value).unwrap_or_default())
             }
             _ => {
                 let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
-                let all = counted
-                    .map(|(_, cell)| signs::in_text(cell).and(in_sentence(cell)))
-                    .fold(RestrictionSigns::default(), RestrictionSigns::and);
-                restricting(all)
+                restricting(in_sentence(counted.map(|(_, cell)| *cell)))
             }
         }
     }
 }
 
-/// What the type column says about a row.
 #[derive(Clone, Copy, Default)]
 struct StatedRowType {
     exact: Option<TypeHint>,
@@ -396,13 +379,10 @@ fn values(
     column: TypeHint,
     stated: StatedRowType,
     outer: TypeHint,
-) -> (Vec<TypedListValue>, String) {
+) -> (Vec<ListValue>, String) {
     let hint = match (column, stated.exact) {
-        (TypeHint::Any | TypeHint::Digest | TypeHint::Address, Some(stated))
-            if column == TypeHint::Any || stated != TypeHint::File =>
-        {
-            stated
-        }
+        (TypeHint::Any, Some(stated)) => stated,
+        (TypeHint::Digest | TypeHint::Address, Some(stated)) if stated != TypeHint::File => stated,
         _ => column,
     };
     if let Some(end) = end {
@@ -418,30 +398,24 @@ fn values(
     };
     // A column of certificates can also name their subjects.
     let entries = values.entries.into_iter().filter(|entry| hint != TypeHint::Certificate || entry.is_digest());
-    let announced = entries.map(|entry| TypedListValue { is_announced: true, ..entry });
+    let announced = entries.map(|entry| ListValue { is_announced: true, ..entry });
     (announced.collect(), values.rest.to_owned())
 }
 
 /// Reads a victim cell. Victims are added to the event, so that the detectors also find them in comments.
-pub(super) fn victim(cell: &str) -> Vec<TypedListValue> {
+pub(super) fn victim(cell: &str) -> Vec<ListValue> {
     let mut entries = cell::leading(cell, TypeHint::Any).entries;
     entries.retain(|entry| !entry.is_digest());
-    if entries.is_empty()
-        && VICTIM_BYTES.contains(&cell.len())
-        && cell.contains(char::is_alphabetic)
-        && flag(cell).is_none()
-    {
-        entries.push(TypedListValue::new("text", cell.to_owned()));
+    let may_be_name = VICTIM_BYTES.contains(&cell.len()) && cell.contains(char::is_alphabetic);
+    if entries.is_empty() && may_be_name && flag(cell).is_none() {
+        entries.push(ListValue::new("text", cell.to_owned()));
     }
-    entries.into_iter().map(TypedListValue::of_victim).collect()
+    entries.into_iter().map(ListValue::of_victim).collect()
 }
 
 fn flag(cell: &str) -> Option<bool> {
-    let word = words(cell).join(".");
-    [(YES, true), (NO, false)]
-        .into_iter()
-        .find(|(list, _)| !word.is_empty() && is_in(list, &word))
-        .map(|(_, flag)| flag)
+    let word = Some(words(cell).join(".")).filter(|word| !word.is_empty())?;
+    if is_in(YES, &word) { Some(true) } else { is_in(NO, &word).then_some(false) }
 }
 
 fn is_group_id(header: &str) -> bool {

@@ -1,17 +1,19 @@
 //! The object format of private matching messages. Documents and views are both read from the fields of their single unit.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
-use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use data_encoding::HEXLOWER;
 
 use super::message::{EncodedGroupElement, MatchBody, MatchMessage, MatchRejectionReason, TAGS_MAX, TAGS_MIN};
-use crate::format::{Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type};
+use crate::format::{
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type, new_object,
+};
 use crate::intake::{IntakeContext, IntakeError, NormalisedDocument};
 use crate::json::{self, UnitSpec};
 
@@ -76,16 +78,8 @@ impl Format for MatchFormat {
         let message = read(&unit).map_err(invalid)?;
         let uuid = message.id;
         let marking = message.marking()?;
-        let object = CtiObject {
-            uuid,
-            version: ObjectVersion(1),
-            media_type: MATCH_MEDIA_TYPE.to_owned(),
-            kind: ObjectKind::Intelligence,
-            source: None,
-            units: vec![Unit { uuid: Some(uuid), marking: marking.clone(), ..unit }].into(),
-            marking,
-            native_digest: NATIVE.digest(&[native]),
-        };
+        let units = vec![Unit { uuid: Some(uuid), marking: marking.clone(), ..unit }].into();
+        let object = new_object(MATCH_MEDIA_TYPE, uuid, ObjectVersion(1), marking, units, native);
         Ok(vec![ParsedObject { object, warnings: Vec::new() }])
     }
 
@@ -106,7 +100,7 @@ impl Format for MatchFormat {
     }
 }
 
-/// All fields are structural, so nothing is indexed and obligations remove nothing.
+/// All fields are structural, so none is indexed or redacted.
 struct MatchSchema;
 
 impl Schema for MatchSchema {
@@ -129,13 +123,13 @@ struct MatchFields<'u> {
 fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
     let mut fields = MatchFields::of(unit)?;
     let id = fields.uuid("id").ok_or("`id` is not a UUID")?;
-    let at = fields.number("at").ok_or("`at` is not a time in seconds")?;
+    let at = fields.parse("at").ok_or("`at` is not a time in seconds")?;
     let no_query = "`query` is not a UUID";
     let no_elements = "`elements` are not 64 hexadecimal digits each";
     let body = match fields.text("kind") {
         Some("offer") => MatchBody::Offer {
-            per_day: fields.number("per_day").ok_or("`per_day` is not a number")?,
-            needs_approval: fields.flag("needs_approval").ok_or("`needs_approval` is not true or false")?,
+            per_day: fields.parse("per_day").ok_or("`per_day` is not a number")?,
+            needs_approval: fields.parse("needs_approval").ok_or("`needs_approval` is not true or false")?,
             tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
         },
         Some("query") => MatchBody::Query { elements: fields.elements().ok_or(no_elements)? },
@@ -189,11 +183,7 @@ impl<'u> MatchFields<'u> {
         ObjectUuid::parse_hyphenated(self.text(key)?).ok()
     }
 
-    fn number(&mut self, key: &str) -> Option<u64> {
-        self.scalars.remove(key)?.parse().ok()
-    }
-
-    fn flag(&mut self, key: &str) -> Option<bool> {
+    fn parse<T: FromStr>(&mut self, key: &str) -> Option<T> {
         self.scalars.remove(key)?.parse().ok()
     }
 

@@ -12,7 +12,7 @@ use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::json::{self, Kind, Value, quoted};
-use crate::labelling::{LabelCollector, StatedHandling, printable, without_case_and_spaces};
+use crate::labelling::{StatedHandling, printable, without_case_and_spaces};
 
 /// Applies a correction to a document that contains one event.
 ///
@@ -40,9 +40,7 @@ impl TokenEdits<'_> {
     fn label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
         let label = tlp.label().to_lowercase();
         let mut unclear = Vec::new();
-        each_element(event, &mut |element| {
-            unclear.extend(tag_names(element).filter(|name| is_unclear(name)));
-        });
+        each_element(event, &mut |element| unclear.extend(tag_names(element).filter(|name| is_unclear(name))));
         let names: BTreeSet<String> =
             unclear.iter().filter_map(|name| name.text()).map(|name| printable(&name)).collect();
         match names.first() {
@@ -170,24 +168,16 @@ fn is_unclear(name: &Value<'_>) -> bool {
 }
 
 fn stated(name: &Value<'_>) -> StatedHandling {
-    let mut warnings = Vec::new();
-    let mut reading = LabelCollector::new("tag", &mut warnings);
-    if let Some(name) = name.text() {
-        reading.tag(&name);
-    }
-    reading.finish()
+    name.text().map(|name| StatedHandling::of_tag(&name)).unwrap_or_default()
 }
 
 fn each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {
-    match &value.kind {
-        // `parse` never produces `Kind::Long`.
-        Kind::Scalar | Kind::Long(_) => {}
-        Kind::Array(members) => members.iter().for_each(|member| each_element(member, visit)),
-        Kind::Object(members) => {
-            visit(value);
-            members.iter().for_each(|(_, member)| each_element(member, visit));
-        }
+    if value.is_object() {
+        visit(value);
     }
+    // `parse` never produces `Kind::Long`, for which `as_slice` gives nothing.
+    let members = value.fields().map(|(_, member)| member).chain(value.as_slice().unwrap_or_default());
+    members.for_each(|member| each_element(member, visit));
 }
 
 #[cfg(test)]

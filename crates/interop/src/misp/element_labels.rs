@@ -6,7 +6,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
 use crate::labelling::{StatedHandling, without_case_and_spaces};
-use crate::misp::foreign::{EventIdentity, ForeignElementReason};
+use crate::misp::foreign::{EventIdentity, ForeignReason};
 use crate::misp::labels::{self, is_true, tag_names};
 use crate::misp::roles::{UNKNOWN_ROLE_TAG, is_flagged_account, role_of, with_stated};
 use crate::misp::schema::MispModel;
@@ -25,7 +25,7 @@ pub(super) struct ListContext<'o> {
 
 impl ListContext<'_> {
     /// The reason, if any, why the event's marking does not apply to a member.
-    pub(super) fn foreign(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignElementReason> {
+    pub(super) fn foreign(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
         self.event?.check(member, model)
     }
 }
@@ -83,7 +83,7 @@ fn shared_by_clusters(galaxy: &ListContext<'_>) -> Result<Option<StatedHandling>
 }
 
 fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> IdentifierRole {
-    let text = |field: &str| attribute.get(field).and_then(Value::text).unwrap_or_default();
+    let text = |field: &str| attribute.text_at(field).unwrap_or_default();
     let category = text("category");
     let type_name = text("type");
     let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {

@@ -12,7 +12,7 @@ use crate::misp::schema::MispModel;
 
 /// Why the enclosing event's marking does not apply to an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ForeignElementReason {
+pub(super) enum ForeignReason {
     /// It belongs, or may belong, to another event.
     OtherEvent,
     /// It belongs to an object or attribute, but is listed outside it.
@@ -41,7 +41,7 @@ impl EventIdentity {
     }
 
     /// Checks a member of one of the event's own lists.
-    pub(super) fn check(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignElementReason> {
+    pub(super) fn check(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
         let is_of_other_event = match model {
             // Galaxies and tags do not name their source event. Labels are kept, because they apply to the whole view.
             MispModel::Galaxy => self.is_extended_view,
@@ -61,9 +61,7 @@ impl EventIdentity {
             MispModel::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
             _ => false,
         };
-        is_of_other_event
-            .then_some(ForeignElementReason::OtherEvent)
-            .or(is_detached.then_some(ForeignElementReason::Detached))
+        is_of_other_event.then_some(ForeignReason::OtherEvent).or(is_detached.then_some(ForeignReason::Detached))
     }
 
     fn has_other_id(&self, element: &Value<'_>) -> bool {

@@ -90,15 +90,12 @@ const ANONYMISED: &str = "\"anonymised\"";
 
 fn mark(document: &mut DocumentBuilder, path: &[PathStep], form: CoarserForm) -> Result<(), RebuildError> {
     let name = format!("generalised:{}=\"{}\"", field(path), form.name());
-    let token = serde_json::Value::from(name.as_str()).to_string();
+    let token = crate::json::quoted(&name);
     let element = path.split_last().map_or(path, |(_, element)| element);
     let tag = [PathStep::Key("Tag".into()), PathStep::Tag(name.into()), PathStep::Key("name".into())];
     document.insert(&[element, &tag].concat(), &token)
 }
 
 fn field(path: &[PathStep]) -> &str {
-    match path.last() {
-        Some(PathStep::Key(field)) => field,
-        _ => "value",
-    }
+    if let Some(PathStep::Key(field)) = path.last() { field.as_str() } else { "value" }
 }

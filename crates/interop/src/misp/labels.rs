@@ -76,10 +76,8 @@ pub(super) fn inside(
         }
         Ok::<(), ParseError>(())
     };
-    match &field.kind {
-        Kind::Object(members) => members.iter().try_for_each(|(_, member)| add(member)),
-        _ => field.members().try_for_each(|member| add(&member)),
-    }?;
+    field.fields().try_for_each(|(_, member)| add(member))?;
+    field.members().try_for_each(|member| add(&member))?;
     Ok(all)
 }
 
@@ -113,13 +111,10 @@ fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -
         Some("1") => Distribution::Community,
         Some("2") => Distribution::ConnectedCommunities,
         Some("3") => Distribution::All,
-        Some("4") => match group {
-            Some(group) => Distribution::SharingGroup(group),
-            None => {
-                warnings.push(Warning::SharingGroupWithoutUuid { place: place.to_owned() });
-                Distribution::Organisation
-            }
-        },
+        Some("4") => group.map(Distribution::SharingGroup).unwrap_or_else(|| {
+            warnings.push(Warning::SharingGroupWithoutUuid { place: place.to_owned() });
+            Distribution::Organisation
+        }),
         Some("5" | "") => Distribution::Inherit,
         None if level.is_none_or(|level| level.raw == "null") => Distribution::Inherit,
         _ => {
@@ -137,10 +132,8 @@ fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -
 }
 
 pub(super) fn sharing_group(element: &Value<'_>) -> Option<GroupId> {
-    let uuid = element
-        .get("SharingGroup")
-        .and_then(|group| group.get("uuid"))
-        .or_else(|| element.get("sharing_group_uuid"))?;
+    let nested = element.get("SharingGroup").and_then(|group| group.get("uuid"));
+    let uuid = nested.or_else(|| element.get("sharing_group_uuid"))?;
     ObjectUuid::parse_hyphenated(&uuid.text()?).ok().map(|uuid| GroupId(uuid.0))
 }
 

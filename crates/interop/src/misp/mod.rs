@@ -26,13 +26,15 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type};
+use crate::format::{
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_object,
+};
 use crate::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labelling::{MarkedDocument, MarkedElement};
@@ -155,19 +157,13 @@ fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
 }
 
 /// Reads the labels of each event in a document.
-///
-/// # Errors
-/// As [`Format::parse_all`].
 pub(crate) fn read_labels(document: &Value<'_>) -> Result<Vec<MarkedDocument>, ParseError> {
     Ok(parse_document(document)?.into_iter().map(marked).collect())
 }
 
 fn parse_document(document: &Value<'_>) -> Result<Vec<ParsedObject>, ParseError> {
     let mut events = Vec::new();
-    each_event(document, &mut |event| {
-        events.push(parse_event(event)?);
-        Ok(())
-    })?;
+    each_event(document, &mut |event| parse_event(event).map(|parsed| events.push(parsed)))?;
     Ok(events)
 }
 
@@ -226,7 +222,7 @@ fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
         (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
         (_, Some(_)) => Err(not_misp("`Event` is not an object")),
         (Kind::Object(_), None) if EVENT_FIELDS.iter().any(|field| value.get(field).is_some()) => Ok(value),
-        (Kind::Object(_), None) if value.get("type").and_then(Value::text).as_deref() == Some("bundle") => {
+        (Kind::Object(_), None) if value.text_at("type").as_deref() == Some("bundle") => {
             Err(not_misp("it is a STIX bundle"))
         }
         (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
@@ -252,21 +248,10 @@ fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     if version.is_none() {
         warnings.push(Warning::NoVersion);
     }
-    let object = CtiObject {
-        uuid,
-        version: ObjectVersion(version.unwrap_or(0)),
-        media_type: MISP_MEDIA_TYPE.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source: event.get("Orgc").and_then(|org| org.get("uuid")).and_then(Value::text).map(Into::into),
-        marking,
-        units,
-        native_digest: digest_of(document),
-    };
+    let version = ObjectVersion(version.unwrap_or(0));
+    let mut object = new_object(MISP_MEDIA_TYPE, uuid, version, marking, units, document.raw.as_bytes());
+    object.source = event.get("Orgc").and_then(|org| org.text_at("uuid")).map(Into::into);
     Ok(ParsedObject { object, warnings })
-}
-
-fn digest_of(event: &Value<'_>) -> [u8; 32] {
-    NATIVE.digest(&[event.raw.as_bytes()])
 }
 
 /// The text of each event in a document, by its [`CtiObject::native_digest`].
@@ -276,7 +261,7 @@ fn digest_of(event: &Value<'_>) -> [u8; 32] {
 pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
     let mut texts = BTreeMap::new();
     each_event(&json::parse_large(native)?, &mut |event| {
-        texts.insert(digest_of(event), event.raw);
+        texts.insert(NATIVE.digest(&[event.raw.as_bytes()]), event.raw);
         Ok(())
     })?;
     Ok(texts)

@@ -105,9 +105,6 @@ impl PortionPlan {
     }
 
     /// Builds the document of one portion. `view` must be the view that was planned.
-    ///
-    /// # Errors
-    /// The units do not form a document.
     pub(super) fn document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
         let start = self.placed.partition_point(|(of, _)| *of < portion);
         let placed = self.placed.get(start..).unwrap_or_default().iter();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::format::ParseError;
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::labelling::StatedHandling;
 use crate::misp::element_labels::{ListContext, labels_of};
 pub(super) use crate::misp::labels::uuid_at;
@@ -42,12 +42,7 @@ impl ReferencedLabels {
                 let member = &*member;
                 // Discard warnings, because the main traversal reports them.
                 let labels = labels_of(member, model, "", around, &mut Vec::new())?;
-                self.add_members(&ListContext {
-                    element: member,
-                    labels: &labels,
-                    attacked: around.attacked,
-                    event: None,
-                })?;
+                self.add_members(&ListContext { element: member, labels: &labels, event: None, ..*around })?;
                 if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.named.contains(uuid)) {
                     let known = self.labels.entry(uuid).or_default();
                     *known = known.and(&labels);
@@ -61,20 +56,17 @@ impl ReferencedLabels {
     pub(super) fn with_target_labels(&self, labels: StatedHandling, element: &Value<'_>) -> StatedHandling {
         let theirs = |name: &&str| self.labels.get(&uuid_at(element, name)?);
         let all = NAMES.iter().filter_map(theirs).fold(labels, |all, theirs| all.and(theirs));
-        let holds_copy =
-            COPIES.iter().any(|copy| matches!(element.get(copy), Some(Value { kind: Kind::Object(_), .. })));
+        let holds_copy = COPIES.iter().any(|copy| element.get(copy).is_some_and(Value::is_object));
         if holds_copy && COPIED.iter().find_map(theirs).is_none() { all.own_organisation_only() } else { all }
     }
 }
 
 fn add_named(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>) {
-    match &value.kind {
-        Kind::Object(fields) => {
-            named.extend(NAMES.iter().filter_map(|name| uuid_at(value, name)));
-            fields.iter().for_each(|(_, field)| add_named(field, named));
-        }
-        Kind::Array(_) | Kind::Long(_) => value.members().for_each(|member| add_named(&member, named)),
-        Kind::Scalar => {}
+    if value.is_object() {
+        named.extend(NAMES.iter().filter_map(|name| uuid_at(value, name)));
+        value.fields().for_each(|(_, field)| add_named(field, named));
+    } else if value.is_array() {
+        value.members().for_each(|member| add_named(&member, named));
     }
 }
 

@@ -17,15 +17,13 @@ use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
 use crate::labelling::{StatedHandling, printable};
 use crate::misp::element_labels::{ListContext, labels_of, unit_kind};
-use crate::misp::foreign::{EventIdentity, ForeignElementReason};
+use crate::misp::foreign::{EventIdentity, ForeignReason};
 use crate::misp::labels::{self, is_nothing, sharing_group};
 use crate::misp::not_misp;
 use crate::misp::references::ReferencedLabels;
 use crate::misp::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
 use crate::misp::steps::MispStepAllocator;
 use crate::misp::victims::AttackTargets;
-
-pub(super) use crate::misp::labels::is_true;
 
 #[derive(Default)]
 pub(super) struct EventSplitter {
@@ -40,7 +38,7 @@ pub(super) struct EventSplitter {
     /// Unknown fields that were reported, by place and key.
     unknown: BTreeSet<(&'static str, String)>,
     /// Reasons for foreign elements that were reported.
-    foreign: BTreeSet<ForeignElementReason>,
+    foreign: BTreeSet<ForeignReason>,
     /// The number of list members that are not valid elements.
     misfits: usize,
     /// Total size of all paths in bytes. `paths_done` excludes the current top-level element.
@@ -77,11 +75,7 @@ impl EventSplitter {
         let mut done = self.done;
         let container = open.next();
         done.extend(open);
-        let units = match container {
-            Some(container) => done.behind(container),
-            None => done,
-        };
-        (units, self.warnings)
+        (if let Some(container) = container { done.behind(container) } else { done }, self.warnings)
     }
 
     /// Walks a whole document, wrapped or not; returns the container's marking.
@@ -102,27 +96,20 @@ impl EventSplitter {
         self.referenced = ReferencedLabels::in_event(&around)?;
         let marking = labels.marking()?;
         let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
-        let element = CurrentElement {
-            value: event,
-            model: MispModel::Event,
-            is_part: false,
-            unit,
-            labels: &labels,
-            marking: &marking,
-        };
-        match &document.kind {
-            Kind::Object(members) if is_wrapped => {
-                for (key, value) in members {
-                    self.path.push(PathStep::Key(key.as_ref().into()));
-                    if std::ptr::eq(value, event) {
-                        self.fields(&element)?
-                    } else {
-                        self.unknown(value, key, "document", &element)?
-                    }
-                    self.path.pop();
-                }
+        let model = MispModel::Event;
+        let element = CurrentElement { value: event, model, is_part: false, unit, labels: &labels, marking: &marking };
+        if !is_wrapped {
+            self.fields(&element)?;
+            return Ok(marking);
+        }
+        for (key, value) in document.fields() {
+            self.path.push(PathStep::Key(key.into()));
+            if std::ptr::eq(value, event) {
+                self.fields(&element)?
+            } else {
+                self.unknown(value, key, "document", &element)?
             }
-            _ => self.fields(&element)?,
+            self.path.pop();
         }
         Ok(marking)
     }
@@ -248,7 +235,7 @@ impl EventSplitter {
         let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
         for member in list.members() {
             let member = &*member;
-            self.misfits += usize::from(kind != UnitKind::Tag && !matches!(member.kind, Kind::Object(_)));
+            self.misfits += usize::from(kind != UnitKind::Tag && !member.is_object());
             if self.misfits > MISFITS_MAX {
                 return Err(not_misp("its lists contain too many values that are not elements"));
             }
@@ -257,8 +244,8 @@ impl EventSplitter {
             let labels = labels_of(member, model, &place, &around, &mut self.warnings)?;
             if let Some(foreign) = around.foreign(member, model).filter(|foreign| self.foreign.insert(*foreign)) {
                 self.warnings.push(match foreign {
-                    ForeignElementReason::OtherEvent => Warning::OfOtherEvent,
-                    ForeignElementReason::Detached => Warning::Detached,
+                    ForeignReason::OtherEvent => Warning::OfOtherEvent,
+                    ForeignReason::Detached => Warning::Detached,
                 });
             }
             let labels =
@@ -373,7 +360,7 @@ fn type_name(member: &Value<'_>, key: &str, kind: UnitKind) -> String {
         UnitKind::Tag => return "tag".to_owned(),
         _ => return key.to_owned(),
     };
-    short_name(&member.get(field).and_then(Value::text).unwrap_or_default(), "unknown")
+    short_name(&member.text_at(field).unwrap_or_default(), "unknown")
 }
 
 fn short_name(text: &str, otherwise: &str) -> String {

@@ -115,7 +115,7 @@ fn members<'v, 'a>(element: &'v Value<'a>, key: &str) -> impl Iterator<Item = Co
 }
 
 fn text(element: &Value<'_>, field: &str) -> String {
-    element.get(field).and_then(Value::text).unwrap_or_default().into_owned()
+    element.text_at(field).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl IndexKey {
 const DOMAIN_WIDTHS: [usize; 3] = [3, 2, 2];
 
 /// How an address family is indexed.
-struct AddressFamilyLayout {
+struct FamilyLayout {
     addresses: IndexKind,
     networks: IndexKind,
     /// Prefix lengths of the first two levels.
@@ -55,14 +55,14 @@ struct AddressFamilyLayout {
     widths: [usize; 3],
 }
 
-const IPV4: AddressFamilyLayout = AddressFamilyLayout {
+const IPV4: FamilyLayout = FamilyLayout {
     addresses: IndexKind::Ipv4Address,
     networks: IndexKind::Ipv4Network,
     outer: 16,
     inner: 24,
     widths: [3, 2, 2],
 };
-const IPV6: AddressFamilyLayout = AddressFamilyLayout {
+const IPV6: FamilyLayout = FamilyLayout {
     addresses: IndexKind::Ipv6Address,
     networks: IndexKind::Ipv6Network,
     outer: 32,
@@ -74,7 +74,7 @@ const IPV6: AddressFamilyLayout = AddressFamilyLayout {
 const OUTER_SPLIT_BITS: u8 = 8;
 const INNER_SPLIT_BITS: u8 = 4;
 
-impl AddressFamilyLayout {
+impl FamilyLayout {
     fn of(network: &IpNet) -> &'static Self {
         if network.addr().is_ipv4() { &IPV4 } else { &IPV6 }
     }
@@ -111,12 +111,12 @@ impl Observable {
         match self {
             Self::Address(address) => {
                 let host = IpNet::from(*address);
-                let family = AddressFamilyLayout::of(&host);
+                let family = FamilyLayout::of(&host);
                 let levels = [family.outer, family.inner, host.prefix_len()].map(|length| prefix(&host, length));
                 IndexKey::new(family.addresses, levels, &family.widths)
             }
             Self::Network(network) => {
-                let family = AddressFamilyLayout::of(network);
+                let family = FamilyLayout::of(network);
                 let anchor = family.anchors().into_iter().find(|anchor| *anchor <= network.prefix_len());
                 family.anchor_key(network, anchor.unwrap_or(0))
             }
@@ -133,14 +133,14 @@ impl Observable {
 
 /// Keys of the networks that may contain a network or an address.
 pub(super) fn around(network: &IpNet) -> Vec<IndexKey> {
-    let family = AddressFamilyLayout::of(network);
+    let family = FamilyLayout::of(network);
     let anchors = family.anchors().into_iter().filter(|anchor| *anchor <= network.prefix_len());
     anchors.map(|anchor| family.anchor_key(network, anchor)).collect()
 }
 
 /// Key prefixes of the addresses and networks in a network, except those covered by [`around`].
 pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
-    let family = AddressFamilyLayout::of(network);
+    let family = FamilyLayout::of(network);
     let length = network.prefix_len();
     let levels: &[u8] = match length {
         _ if length + INNER_SPLIT_BITS >= family.inner => &[family.outer, family.inner],

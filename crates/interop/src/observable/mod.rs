@@ -107,6 +107,15 @@ impl Observable {
         }
     }
 
+    /// A network, or an address as a network of one host.
+    pub(crate) fn network(&self) -> Option<IpNet> {
+        match self {
+            Self::Address(address) => Some((*address).into()),
+            Self::Network(network) => Some(*network),
+            _ => None,
+        }
+    }
+
     /// A file name.
     pub fn file_name(text: &str) -> Self {
         Self::FileName(refang::visible(text).to_lowercase())

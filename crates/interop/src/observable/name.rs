@@ -105,8 +105,5 @@ fn dns_form(text: &str) -> Option<String> {
     }
     let mapped =
         Uts46::new().to_ascii(text.as_bytes(), AsciiDenyList::URL, Hyphens::Allow, DnsLength::VerifyAllowRootDot);
-    match mapped {
-        Ok(ascii) => Some(ascii.into_owned()),
-        Err(_) => text.is_ascii().then(|| text.to_ascii_lowercase()),
-    }
+    mapped.ok().map(String::from).or_else(|| text.is_ascii().then(|| text.to_ascii_lowercase()))
 }

@@ -135,7 +135,7 @@ fn bracketed(text: &str) -> Option<(&'static str, usize)> {
     if is_spaced && symbol.get(1..3) == Some("AT") {
         return None;
     }
-    // Without a space before it, it may be the full stop of a sentence: some tools defang a whole text.
+    // Consume a following space only if one precedes the symbol too. In `end[.] Next`, the dot ends a sentence.
     let after = symbol.get(form.len()..)?;
     let after = after.strip_prefix(' ').filter(|_| is_spaced).unwrap_or(after);
     Some((plain, text.len() - after.len()))

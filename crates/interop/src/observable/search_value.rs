@@ -93,9 +93,7 @@ impl SearchValue {
     /// Whether an observable matches this search value.
     pub fn accepts(&self, observable: &Observable) -> bool {
         let is_first = match (&self.first, observable) {
-            (SearchTarget::Exactly(Observable::Address(address)), Observable::Network(network)) => {
-                network.contains(address)
-            }
+            (SearchTarget::Exactly(Observable::Address(host)), Observable::Network(network)) => network.contains(host),
             (SearchTarget::Exactly(sought), observable) => sought == observable,
             (SearchTarget::Network(sought), Observable::Address(address)) => sought.contains(address),
             (SearchTarget::Network(sought), Observable::Network(network)) => {

@@ -73,7 +73,7 @@ impl<'t> Tokens<'t> {
             at += length;
             Some((character, at))
         });
-        decoded.filter(|(character, _)| !refang::is_unseen(*character) && !refang::is_joiner(*character))
+        decoded.filter(|(character, _)| !refang::is_invisible(*character))
     }
 
     /// The IPv6 address that starts at a position, and its end.

@@ -124,7 +124,7 @@ fn of_kind(kind: ValueKind, value: &str) -> Observable {
     }
 }
 
-/// The texts of a unit's coarser forms of one kind.
+/// A unit's generalised values of one kind, such as the networks that replace its addresses.
 fn forms(unit: &Unit, form: CoarserForm) -> impl Iterator<Item = String> {
     let fields = unit.attributes.iter().filter(move |field| field.coarser_of().is_some_and(|(_, it)| it == form));
     fields.filter_map(text).map(Cow::into_owned)

@@ -10,7 +10,6 @@ const REACH: usize = 160;
 /// Maximum linking words between a subject and the term.
 const LINKS_MAX: usize = 5;
 
-/// What a statement is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StatementSubject {
     Part,
@@ -36,12 +35,10 @@ impl<'t> TermContext<'t> {
         }
     }
 
-    /// The part of its sentence that precedes it.
     pub(super) fn sentence_before(self) -> &'t str {
         [". ", "! ", "? ", ";"].into_iter().fold(self.before, |text, end| text.rsplit(end).next().unwrap_or_default())
     }
 
-    /// The part of its sentence that follows it.
     pub(super) fn sentence_after(self) -> &'t str {
         [". ", "! ", "? ", ";"].into_iter().fold(self.after, |text, end| text.split(end).next().unwrap_or_default())
     }
@@ -83,10 +80,8 @@ impl<'t> TermContext<'t> {
     }
 
     pub(super) fn is_in_url(self) -> bool {
-        self.before
-            .rsplit(|c: char| c.is_whitespace() || ",;|\"()<>".contains(c))
-            .next()
-            .is_some_and(|it| it.contains("://"))
+        let word = self.before.rsplit(|c: char| c.is_whitespace() || ",;|\"()<>".contains(c)).next();
+        word.is_some_and(|it| it.contains("://"))
     }
 
     /// What the term refers to, judging by preceding words such as "this document is marked" or "keep it".

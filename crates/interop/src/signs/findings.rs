@@ -40,7 +40,6 @@ pub(super) struct SignFinding {
     pub(super) key: String,
 }
 
-/// The classification of a field's key.
 #[derive(Clone, Copy, Default)]
 struct KeyClassification {
     kind: Option<FieldKind>,
@@ -111,25 +110,20 @@ impl<'f> SignReader<'f> {
                 victims.push(at);
             }
             // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
-            let by_key = if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
-                RestrictionSigns::default()
-            } else {
-                by_key
-            };
+            if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
+                by_key = RestrictionSigns::default();
+            }
             let by_text = self.of_content(unit, roles, value, by_text.and(by_sibling));
             let signs = by_key.and(by_text);
             if signs.is_empty() {
                 continue;
             }
             let is_bare = !by_sibling.is_empty() || is_only_signs(value);
-            // A unit that contains only the sign is meant to label its parent.
+            // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
             let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
             let governed = match element {
-                _ if signs.is_about_document
-                    || *is_whole.get_or_insert_with(|| self.format.speaks_for_document(unit)) =>
-                {
-                    &[]
-                }
+                _ if signs.is_about_document => &[][..],
+                _ if *is_whole.get_or_insert_with(|| self.format.speaks_for_document(unit)) => &[],
                 [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_member(outer),
                 _ => element,
             };
@@ -149,12 +143,8 @@ impl<'f> SignReader<'f> {
             let key = self.keys.get(text.as_str()).copied().unwrap_or_else(|| {
                 let signs = RestrictionSigns { label: None, ..in_text(text) };
                 let is_flag = !of_flag(text, "true").and(of_flag(text, "false")).is_empty();
-                let key = KeyClassification {
-                    kind: field_kind(text),
-                    signs,
-                    is_filler: is(text, ContextWord::Filler),
-                    is_flag,
-                };
+                let is_filler = is(text, ContextWord::Filler);
+                let key = KeyClassification { kind: field_kind(text), signs, is_filler, is_flag };
                 self.keys.extend((self.keys.len() < KEYS_MAX).then(|| (text.to_string(), key)));
                 key
             });
@@ -174,7 +164,7 @@ impl<'f> SignReader<'f> {
             && (is_public || is_of_group && unit.uuid.is_none())
     }
 
-    /// The signs in a field's content that its unit's marking does not already cover.
+    /// The restrictions in a field's text or attached file that are stricter than its unit's marking.
     fn of_content(
         &mut self,
         unit: &Unit,

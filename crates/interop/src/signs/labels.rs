@@ -21,9 +21,9 @@ pub(super) const LEGEND_COLOURS_MIN: usize = 3;
 pub(super) struct LabelMatch {
     pub(super) signs: RestrictionSigns,
     pub(super) end: usize,
-    /// Its colour, if a definition follows: it may be an entry of a legend.
+    /// The label's level if an explanation follows, as in a TLP legend: "TLP:RED: for named recipients only".
     pub(super) defined: Option<Tlp>,
-    /// It is a marking even inside a legend.
+    /// Whether the label marks this text even if it appears inside a TLP legend.
     pub(super) is_marking: bool,
 }
 
@@ -91,7 +91,7 @@ fn without_colour(context: TermContext<'_>) -> Option<RestrictionSigns> {
     let value = context.after.trim_start_matches([' ', '"', '\'']).strip_prefix([':', '='])?;
     let word = next_word(value, 0).filter(|word| slice(value, 0..word.start).chars().all(|c| " \"'".contains(c)))?;
     let value = TermContext::of(value, word);
-    // YARA has no line breaks to rely on: `tlp = 3 strings:`.
+    // A number counts even if words follow, because a YARA rule can be on one line: `tlp = 3 strings:`.
     let is_whole = value.ends_clause() && !value.is_glued() || value.term.bytes().all(|byte| byte.is_ascii_digit());
     let is_label = is_whole && !value.after.starts_with(':') && !is(value.term, ContextWord::Nothing);
     (is_label && !context.is_in_url()).then(|| RestrictionSigns::suspecting(Tlp::Red))
@@ -130,7 +130,7 @@ fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
     others.chain([colour]).collect::<BTreeSet<_>>().len() >= LEGEND_COLOURS_MIN
 }
 
-/// Whether a sentence says what a label means or when it applies, and neither points at this text nor names anybody.
+/// Whether a sentence only explains a label ("TLP:RED means ...") and does not apply it to this text or to an indicator.
 fn is_discussed(context: TermContext<'_>) -> bool {
     let before = context.sentence_before();
     let after = context.sentence_after();

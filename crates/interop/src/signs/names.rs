@@ -55,11 +55,7 @@ pub fn names_victim(name: &str) -> bool {
         Some(word) if word.eq_ignore_ascii_case("offer") => others.count() == 1,
         Some(word) if is_victim(word) => true,
         // A key such as `x_acme_victim`.
-        _ if !name.contains(' ')
-            && words(&spaced).any(|word| is_victim(word) && !word.eq_ignore_ascii_case("offer")) =>
-        {
-            true
-        }
+        _ if !name.contains(' ') && words(&spaced).any(|it| is_victim(it) && !it.eq_ignore_ascii_case("offer")) => true,
         _ => others.all(|word| is(word, ContextWord::Target)),
     }
 }

@@ -13,7 +13,7 @@ use super::RestrictionSigns;
 use super::findings::{SignFinding, SignReader};
 use crate::format::{Format, ParseError, ParsedObject, Warning};
 use crate::json::keys;
-use crate::labelling::printable;
+use crate::labelling::{no_limits, printable};
 pub use crate::warning::Fingerprint;
 
 /// Maximum number of individual warnings about signs and withheld fields.
@@ -46,7 +46,7 @@ pub fn fingerprint(schema: &dyn Schema, unit: &Unit) -> Fingerprint {
     digest.finalize().first_chunk().copied().unwrap_or_default()
 }
 
-/// Identifies a sign together with the element that it governs: the same tag on another attribute needs its own answer.
+/// The id under which a reviewer's verdict is stored. It includes the element, so the same text elsewhere is reviewed anew.
 fn sign_id(of_unit: Fingerprint, element: &[PathStep], text: &str) -> Fingerprint {
     let mut digest = Sha256::new_with_prefix(of_unit);
     for step in element {
@@ -114,7 +114,6 @@ enum SplitReason {
     Unknown,
 }
 
-/// The signs that govern one element.
 #[derive(Default)]
 struct ElementSigns {
     /// Each finding with its fingerprint and a description of its location.
@@ -168,7 +167,7 @@ impl<'v> RestrictionPass<'v> {
         let mut restricted = Units::default();
         for (number, mut unit) in units.into_iter().enumerate() {
             let path = unit.attributes.first().filter(|_| number > 0).map_or(&[][..], |first| first.path.as_slice());
-            // Compare signs with the format's original marking, so that an outer sign does not mask an inner one.
+            // Compare with the marking as parsed, so that a parent's pending review does not hide a restriction in this element.
             let stated = unit.marking.clone();
             for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
                 if let Some(limit) = self.limit(element, &stated)? {
@@ -182,7 +181,7 @@ impl<'v> RestrictionPass<'v> {
         Ok(restricted)
     }
 
-    /// What the signs that govern an element add to its marking.
+    /// The additional marking that restrictions found in text impose on an element.
     fn limit(&mut self, element: &[PathStep], stated: &Marking) -> Result<Option<Marking>, MarkingError> {
         let Some(governing) = self.governing.get_mut(element) else { return Ok(None) };
         let mut limit = governing.limit.clone();
@@ -201,7 +200,7 @@ impl<'v> RestrictionPass<'v> {
     /// What one finding does to an element; `None` if it changes nothing.
     fn decide(&mut self, finding: &SignFinding, id: Fingerprint, stated: &Marking) -> Option<HandlingRules> {
         let signs = finding.signs;
-        // Text that contradicts a label may be a quotation. Where nobody gave a label, there is no contradiction.
+        // A stricter TLP in the text of a labelled element may be a quotation, so a reviewer must decide.
         let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;
         let asks = contradicts || signs.holds(Some(stated.tlp)) || signs.victim;
         let mut limit = HandlingRules {
@@ -251,9 +250,8 @@ impl<'v> RestrictionPass<'v> {
             self.warn(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }
-        let widest = || HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
-        let of_victim = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..widest() };
-        let groups = [(victims, of_victim), (unknown, HandlingRules { groups: Some(BTreeSet::new()), ..widest() })];
+        let of_victim = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() };
+        let groups = [(victims, of_victim), (unknown, HandlingRules { groups: Some(BTreeSet::new()), ..no_limits() })];
         let own_unit = |(attributes, limit)| {
             let marking = unit.marking.merge(&Marking::stated(limit)?);
             Ok(Unit { kind: UnitKind::Other, type_name: FIELD.to_owned(), uuid: None, marking, attributes })

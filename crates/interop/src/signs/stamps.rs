@@ -75,10 +75,7 @@ fn restricts_in_sentence(term: SignTerm, context: TermContext<'_>, is_phrase: bo
     {
         return false;
     }
-    let object = match term {
-        SignTerm::Request(_) => context.next_word(),
-        _ => previous,
-    };
+    let object = if matches!(term, SignTerm::Request(_)) { context.next_word() } else { previous };
     let is_predicate = previous.is_some_and(|word| is(word, ContextWord::Link) && word != "a" && word != "and")
         || context.ends_clause() && !context.after.starts_with(',');
     let is_specific = is_phrase || term != SignTerm::Stamp(Tlp::Amber);

@@ -8,7 +8,8 @@ use cresset_protocol::object::marking::Tlp;
 use super::context::TermContext;
 use super::labels::{self, LEGEND_COLOURS_MIN};
 use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
-use super::vocabulary::{ContextWord, SignTerm, colour_at, is, term_at};
+use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
+use super::vocabulary::{SignTerm, colour_at, is, is_any, term_at};
 use super::words::{fold, has_identifier, is_in_capitals, is_letter, next_word, slice};
 use super::{RestrictionSigns, quotation, stamps};
 
@@ -20,31 +21,31 @@ const LEGEND_SIGNS_MAX: usize = 4096;
 const BELOW_BYTES_MAX: usize = 120;
 
 #[derive(Clone, Copy, Default)]
-struct SignScanOptions {
+struct ScanOptions {
     /// In a cell, a bracketed colour is enough to restrict.
     is_cell: bool,
-    /// The prose of a list is about its values, unlike that of an advisory: "This API is for internal use only".
+    /// In a list, "for internal use only" restricts anywhere in a sentence. In an advisory, it may describe a product.
     is_in_list: bool,
 }
 
 /// The signs in a text of any length.
 pub fn in_text(text: &str) -> RestrictionSigns {
     let mut all = RestrictionSigns::default();
-    scan(&fold(text), SignScanOptions::default(), &mut |_, signs| all = all.and(signs));
+    scan(&fold(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
     all
 }
 
 /// The signs of each line that has any, by its number from 0. Unlike [`in_text`] on each line, it sees a legend of several lines.
 pub fn by_line(text: &str) -> BTreeMap<usize, RestrictionSigns> {
-    lines_with_signs(text, SignScanOptions::default())
+    lines_with_signs(text, ScanOptions::default())
 }
 
 /// As [`by_line`], and a restriction counts anywhere in a sentence.
 pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, RestrictionSigns> {
-    lines_with_signs(text, SignScanOptions { is_cell: false, is_in_list: true })
+    lines_with_signs(text, ScanOptions { is_cell: false, is_in_list: true })
 }
 
-fn lines_with_signs(text: &str, setting: SignScanOptions) -> BTreeMap<usize, RestrictionSigns> {
+fn lines_with_signs(text: &str, setting: ScanOptions) -> BTreeMap<usize, RestrictionSigns> {
     let text = fold(text);
     let mut lines = BTreeMap::<usize, RestrictionSigns>::new();
     let mut position = 0;
@@ -73,7 +74,7 @@ pub(crate) fn in_list_cell(text: &str) -> RestrictionSigns {
 fn cell_signs(text: &str, is_in_list: bool) -> RestrictionSigns {
     let alone = colour(text).filter(|colour| stamps::restricts_alone(*colour, text.trim()));
     let mut all = alone.map(RestrictionSigns::stating).unwrap_or_default();
-    scan(&fold(text), SignScanOptions { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
+    scan(&fold(text), ScanOptions { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
     all
 }
 
@@ -88,11 +89,7 @@ pub(crate) fn is_only_signs(text: &str) -> bool {
     let text = fold(text);
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
-        let is_glue = || {
-            [ContextWord::Filler, ContextWord::Lead, ContextWord::Conjunction]
-                .iter()
-                .any(|cue| is(slice(&text, word.clone()), *cue))
-        };
+        let is_glue = || is_any(slice(&text, word.clone()), &[Filler, Lead, Conjunction]);
         at = match term_at(&text, &word) {
             Some((_, end)) => end,
             None if is_glue() => word.end,
@@ -112,9 +109,7 @@ pub(crate) fn without_signs(text: &str) -> String {
         let term = term_at(&text, &word).filter(|(term, _)| !matches!(term, SignTerm::WeakStamp(_) | SignTerm::Victim));
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
-        let is_glue = [ContextWord::Filler, ContextWord::Conjunction, ContextWord::This, ContextWord::Document]
-            .iter()
-            .any(|cue| is(word, *cue));
+        let is_glue = is_any(word, &[Filler, Conjunction, This, Document]);
         others.extend((term.is_none() && !is_glue).then_some(word));
     }
     others.join(" ")
@@ -130,7 +125,7 @@ struct Legend {
 }
 
 impl Legend {
-    /// Reports what is not part of a legend. A colour that is defined more often than the others is also a marking.
+    /// Reports the deferred labels unless they form a TLP legend. A level that occurs more often than the others still counts.
     fn finish(self, report: &mut dyn FnMut(usize, RestrictionSigns)) {
         let mut counts = BTreeMap::<Tlp, usize>::new();
         self.signs.iter().filter_map(|(.., defined)| *defined).for_each(|tlp| *counts.entry(tlp).or_default() += 1);
@@ -148,7 +143,7 @@ impl Legend {
 }
 
 /// Reports each sign in a folded text with its position.
-fn scan(text: &str, setting: SignScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
+fn scan(text: &str, setting: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
     let mut legend = Legend::default();
     let mut at = 0;
     while let Some(word) = next_word(text, at) {
@@ -186,12 +181,7 @@ fn scan(text: &str, setting: SignScanOptions, report: &mut dyn FnMut(usize, Rest
     }
 }
 
-fn without_label(
-    text: &str,
-    term: SignTerm,
-    range: Range<usize>,
-    setting: SignScanOptions,
-) -> Option<RestrictionSigns> {
+fn without_label(text: &str, term: SignTerm, range: Range<usize>, setting: ScanOptions) -> Option<RestrictionSigns> {
     match term {
         SignTerm::Colour(_) => {
             let (colour, end) = colour_at(text, &range)?;
@@ -227,8 +217,7 @@ fn without_label(
 /// The value in `sharing = "RED"` or `Classification level: Internal`.
 fn assigned(name: TermContext<'_>) -> Option<&str> {
     let (rest_of_name, value) = name.after.split_once([':', '='])?;
-    let is_name =
-        rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, ContextWord::Filler));
+    let is_name = rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, Filler));
     // Leave a following TLP or PAP label to the label reader, which recognises legends and negations.
     let is_label = next_word(value, 0)
         .and_then(|word| term_at(value, &word))

@@ -311,6 +311,10 @@ pub(super) fn is(word: &str, cue: ContextWord) -> bool {
     look_up(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
 }
 
+pub(super) fn is_any(word: &str, cues: &[ContextWord]) -> bool {
+    cues.iter().any(|cue| is(word, *cue))
+}
+
 /// The colour that begins at a word, and where it ends.
 pub(super) fn colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
     let (SignTerm::Colour(colour), end) = term_at(text, word)? else { return None };

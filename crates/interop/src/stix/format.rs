@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectVersion;
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
@@ -18,7 +18,9 @@ use super::stored::{OutsideObjects, StoredDependencies};
 use super::survey::MarkingAnalysis;
 use super::{custom, intake, references, skipped, units};
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
-use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type};
+use crate::format::{
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_object,
+};
 use crate::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::json::{self, Value};
 
@@ -161,16 +163,9 @@ fn parse(value: &Value<'_>, stored: &StoredDependencies) -> Result<ParsedObject,
     restrict_through(&mut units, outside, &survey)?;
     let marking =
         if survey.outside().is_empty() { survey.widest } else { restrict_container(&mut units, survey.widest) };
-    let object = CtiObject {
-        uuid,
-        version: ObjectVersion(document.version().or_else(|| Some(document.modified()? / 1_000)).unwrap_or_default()),
-        media_type: STIX_MEDIA_TYPE.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source,
-        marking,
-        units,
-        native_digest: NATIVE.digest(&[value.raw.as_bytes()]),
-    };
+    let version = ObjectVersion(document.version().or_else(|| Some(document.modified()? / 1_000)).unwrap_or_default());
+    let mut object = new_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
+    object.source = source;
     Ok(ParsedObject { object, warnings: [skipped::warnings(&document), survey.warnings].concat() })
 }
 

@@ -63,7 +63,7 @@ struct Edge {
     to: usize,
     relation: ReferenceKind,
     restriction: Option<Tlp>,
-    /// Whether this edge, while unrestricted, shows that its target may be shared more widely.
+    /// Whether this reference, as long as it is unrestricted, keeps its target from inheriting other references' restrictions.
     vouches: bool,
     /// Whether the edge is from another owner's object. Such an edge never keeps its target unrestricted.
     is_foreign: bool,
@@ -102,8 +102,7 @@ impl InheritanceGraph {
             // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
             let vouches = link.relation == ReferenceKind::Creator
                 || (node.has_own_label && link.relation != ReferenceKind::Member);
-            let relation = link.relation;
-            let restriction = link.restriction;
+            let StixReference { relation, restriction, .. } = *link;
             let edge = Edge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
             if at != of_id {
                 self.replaced.push((of_id, Edge { vouches: false, ..edge }));

@@ -39,9 +39,6 @@ pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<NormalisedDocu
 
 /// Normalises a bundle with a new UUID without parsing it. All its objects must have passed [`validate`](super::validate()).
 /// `version` maps the summary's digest to a version number.
-///
-/// # Errors
-/// Any error from `version`.
 pub fn normalise_validated<E>(
     uuid: ObjectUuid,
     bundle: &str,
@@ -129,11 +126,8 @@ pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Correcte
 
 /// Analyses which objects need a label. Ignores missing definitions, which are either stored or hold their users later.
 fn survey<'a>(document: &StixDocument<'_, 'a>, header: &DocumentHeader) -> Result<MarkingAnalysis<'a>, ParseError> {
-    let outside = OutsideObjects {
-        answers: header.answers.clone(),
-        ignores_missing: true,
-        ..OutsideObjects::of_header(document)
-    };
+    let answers = header.answers.clone();
+    let outside = OutsideObjects { answers, ignores_missing: true, ..OutsideObjects::of_header(document) };
     MarkingAnalysis::of(document, &outside, &[])
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
+use crate::labelling::no_limits;
+
 /// The strictest combination of two markings. A source's default label, applied later, cannot relax an explicit TLP:AMBER.
 pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
     let both = one.merge(other);
@@ -28,8 +30,7 @@ pub(super) fn with_fixed_deadline(marking: &Marking) -> Marking {
 
 /// The neutral marking, which restricts nothing when merged.
 pub(super) fn unrestricted() -> Marking {
-    Marking::stated(HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) })
-        .unwrap_or_else(|_| Marking::new(Tlp::Clear))
+    Marking::stated(no_limits()).unwrap_or_else(|_| Marking::new(Tlp::Clear))
 }
 
 /// The marking's TLP if it is AMBER or stricter. The default for unlabelled objects does not count.
@@ -65,7 +66,7 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
     Marking::stated(common).unwrap_or_else(|_| one.merge(other))
 }
 
-/// `None` is no restriction.
+/// Joins two sets of allowed recipients, where `None` allows everybody.
 fn union<T: Ord + Clone>(one: &Option<BTreeSet<T>>, other: &Option<BTreeSet<T>>) -> Option<BTreeSet<T>> {
     Some(one.as_ref()? | other.as_ref()?)
 }

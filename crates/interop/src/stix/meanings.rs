@@ -89,9 +89,9 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
     let mut reading = LabelCollector::new(&place, warnings);
     let meaning = well_known::meaning(id);
     // Skip the built-in terms of use, because the definition has the exact wording.
-    meaning.iter().for_each(|stated| {
-        reading.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() })
-    });
+    if let Some(stated) = &meaning {
+        reading.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
+    }
     let name = text(definition, "name").unwrap_or_default();
     let named = Label::of_text(&name);
     if matches!(named, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
@@ -158,7 +158,7 @@ fn read_statement(text: &str, reading: &mut LabelCollector<'_>) {
     signs.restrictions().into_iter().chain(held).for_each(|label| reading.label(label, text));
 }
 
-/// Whether an unclear sign needs review. Assumes TLP:GREEN, because the marked objects' labels are not known here.
+/// Whether a phrase such as "do not share" needs review. The marked objects' labels are unknown here, so assume TLP:GREEN.
 fn asks(signs: RestrictionSigns) -> bool {
     signs.holds(Some(Tlp::Green))
 }

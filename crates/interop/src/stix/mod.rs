@@ -70,7 +70,7 @@ pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
 
 pub(crate) fn is_stix(document: &Value<'_>) -> bool {
     let first = document.as_slice().and_then(<[_]>::first).unwrap_or(document);
-    let text = |key: &str| first.get(key).and_then(Value::text).unwrap_or_default();
+    let text = |key: &str| first.text_at(key).unwrap_or_default();
     text("type") == "bundle" || text("id").contains("--") || text("type").is_empty() && envelope(first).is_some()
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
 fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {
     let objects: &[Value<'a>] = match &document.kind {
         Kind::Array(members) => members,
-        Kind::Object(_) => match document.get("type").and_then(Value::text).as_deref() {
+        Kind::Object(_) => match document.text_at("type").as_deref() {
             // `objects` is optional in a bundle.
             Some("bundle") => return Ok(envelope(document).unwrap_or_default()),
             Some(_) => std::slice::from_ref(document),
@@ -117,10 +117,8 @@ fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseE
         // `parse` never produces `Kind::Long`.
         Kind::Scalar | Kind::Long(_) => return Err(not_stix("it is a single value")),
     };
-    match objects.iter().all(|object| object.get("type").is_some()) {
-        true => Ok(objects),
-        false => Err(not_stix("an object without `type`")),
-    }
+    let has_types = objects.iter().all(|object| object.get("type").is_some());
+    has_types.then_some(objects).ok_or(not_stix("an object without `type`"))
 }
 
 fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
@@ -128,8 +126,7 @@ fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
 }
 
 fn object_name(object: &Value<'_>) -> String {
-    let text = |key: &str| object.get(key).and_then(Value::text);
-    printable(&text("id").or_else(|| text("type")).unwrap_or_default())
+    printable(&object.text_at("id").or_else(|| object.text_at("type")).unwrap_or_default())
 }
 
 #[cfg(test)]

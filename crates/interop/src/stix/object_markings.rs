@@ -31,9 +31,7 @@ impl ObjectMarkings {
         for (stated, text) in granular.iter().flatten() {
             let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
             if selector.is_none() {
-                let selector = printable(text);
-                let place = name.to_owned();
-                warnings.push(Warning::SelectorWithoutTarget { selector, place });
+                warnings.push(Warning::SelectorWithoutTarget { selector: printable(text), place: name.to_owned() });
             }
             let part = parts.entry(selector.unwrap_or_default()).or_default();
             *part = part.and(stated);

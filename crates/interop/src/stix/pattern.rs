@@ -36,7 +36,7 @@ pub(super) struct Comparison {
     pub(super) type_name: String,
     /// Its property, without quotes and list indexes: `hashes.SHA-256`, `to_refs.value`.
     pub(super) property: String,
-    /// Unescaped.
+    /// The value, with its escapes decoded.
     pub(super) value: String,
 }
 
@@ -110,7 +110,7 @@ impl<'t> Parser<'t> {
         Some(restricts)
     }
 
-    /// Whether there was one.
+    /// Parses an optional qualifier such as `WITHIN 60 SECONDS`, and returns whether there was one.
     fn qualifier(&mut self) -> Option<bool> {
         let forms = [("WITHIN", "SECONDS"), ("REPEATS", "TIMES"), ("START", "STOP")];
         let Some((_, end)) = forms.into_iter().find(|(start, _)| self.keyword(start)) else { return Some(false) };
@@ -198,7 +198,7 @@ impl<'t> Parser<'t> {
         word.or_else(number).map(str::to_owned)
     }
 
-    /// A text whose opening quote stands here.
+    /// Parses the quoted string at the current position.
     fn quoted(&mut self) -> Option<String> {
         let mut text = String::new();
         let mut chars = self.rest.get(1..)?.chars();

@@ -1,7 +1,7 @@
 //! The roles of STIX's properties (`protocol-spec/06-policy.md`, section 11).
 //!
 //! Custom properties and extensions have no role. Those that [`custom`](super::custom) allows are shared with their object, unless
-//! an obligation changes it.
+//! policy redacts that object.
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
@@ -9,6 +9,7 @@ use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole,
 use super::units::{CREATOR, CREATOR_PROPERTY, OBJECT_LABEL, REFERENCE};
 use super::validate::is_observable;
 use super::values::PATTERN;
+use crate::fields::by_key;
 use crate::json::{is_derived, keys};
 
 pub(super) struct StixSchema;
@@ -58,15 +59,15 @@ impl Schema for StixSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        (unit.kind == UnitKind::Attribute).then(|| named(unit, "value")).flatten()
+        (unit.kind == UnitKind::Attribute).then(|| by_key(unit, "value")).flatten()
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
-        unit.kind == UnitKind::Attribute && named(unit, "revoked").is_some_and(|field| field.value == "true")
+        unit.kind == UnitKind::Attribute && by_key(unit, "revoked").is_some_and(|field| field.value == "true")
     }
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
-        let is_flagged = || named(unit, "to_ids").is_some_and(|field| field.value == "true");
+        let is_flagged = || by_key(unit, "to_ids").is_some_and(|field| field.value == "true");
         unit.kind == UnitKind::Attribute && is_flagged() && !self.is_deleted(unit)
     }
 
@@ -147,8 +148,4 @@ const VOCABULARIES: [&str; 31] = [
 
 fn is_key(field: &Attribute, key: &str) -> bool {
     keys(field).next_back() == Some(key)
-}
-
-fn named<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    unit.attributes.iter().find(|field| is_key(field, key))
 }

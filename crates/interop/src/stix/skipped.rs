@@ -145,10 +145,6 @@ fn signs_in(key: &str, value: &Value<'_>) -> RestrictionSigns {
     value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, RestrictionSigns::and)
 }
 
-pub(super) fn objects<'v, 'a>(document: &StixDocument<'v, 'a>) -> impl Iterator<Item = Value<'a>> + use<'v, 'a> {
-    document.header_member(MEMBER).into_iter().flat_map(Value::members).filter_map(|entry| entry.get("object").cloned())
-}
-
 /// Warnings that tell the publisher which objects were skipped.
 pub(super) fn warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
     let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
@@ -171,7 +167,8 @@ impl<'a> OutsideObjects<'a> {
             is_foreign: false,
             is_skipped: true,
         };
-        let objects = objects(document).map(object).collect();
+        let entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
+        let objects = entries.filter_map(|entry| entry.get("object").cloned()).map(object).collect();
         Self { objects, answers: document.answers(), ignores_missing: false }
     }
 }

@@ -56,16 +56,11 @@ pub(super) struct OutsideObject<'a> {
 impl<'a> OutsideObjects<'a> {
     pub(super) fn of(document: &StixDocument<'_, 'a>, stored: &'a StoredDependencies) -> Result<Self, ParseError> {
         let mut outside = Self::of_header(document);
-        for StoredObject { json, floor, has_publisher_label, is_foreign } in &stored.objects {
-            let value = json::parse_large(json.as_bytes())?;
-            let has_publisher_label = *has_publisher_label;
-            outside.objects.push(OutsideObject {
-                value,
-                floor: floor.as_ref(),
-                has_publisher_label,
-                is_foreign: *is_foreign,
-                is_skipped: false,
-            });
+        for object in &stored.objects {
+            let StoredObject { has_publisher_label, is_foreign, .. } = *object;
+            let value = json::parse_large(object.json.as_bytes())?;
+            let floor = object.floor.as_ref();
+            outside.objects.push(OutsideObject { value, floor, has_publisher_label, is_foreign, is_skipped: false });
         }
         for (id, tlp) in &stored.answers {
             outside.answers.entry(id.clone()).or_insert(*tlp);

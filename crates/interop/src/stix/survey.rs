@@ -228,7 +228,7 @@ impl<'a> MarkingAnalysis<'a> {
         open.map(|facts| &*facts.id).filter(|id| named.contains(id)).collect()
     }
 
-    /// The stored versions of `heirs` that state a label are kept apart from the others.
+    /// Groups the versions of each id. For ids in `heirs`, stored versions with their own label form a separate group.
     fn versions(&self, heirs: &HashSet<&str>) -> VersionGroups {
         let version = |at: &usize| {
             self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label && !facts.is_foreign))
@@ -268,10 +268,8 @@ impl<'a> MarkingAnalysis<'a> {
             if facts.has_own_label || facts.is_definition() {
                 continue;
             }
-            let mut stated = outcome
-                .inherited
-                .as_ref()
-                .map_or_else(|| StatedHandling::clone(&facts.stated), |it| facts.stated.and(it));
+            let inherited = outcome.inherited.as_ref();
+            let mut stated = inherited.map_or_else(|| StatedHandling::clone(&facts.stated), |it| facts.stated.and(it));
             if outcome.floor > stated.tlp.max(stated.floor) && at < self.own && self.warnings.len() < WARNINGS_MAX {
                 let place = printable(&facts.id);
                 self.warnings.extend(outcome.floor.map(|floor| Warning::NamedByRestricted { place, floor }));
@@ -462,13 +460,11 @@ const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
 
 /// The combined limits of everything that a granular marking selects. They also apply to the entry, which names those parts.
 pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
-    let mut all: Option<Marking> = None;
-    for selector in strings(entry, "selectors").into_iter().filter_map(|text| super::selector::parse(&text)) {
-        for limits in (1..=selector.len()).filter_map(|depth| parts.get(selector.get(..depth)?)) {
-            all = Some(all.map_or_else(|| limits.clone(), |all| strictest(&all, limits)));
-        }
-    }
-    all.unwrap_or_else(unrestricted)
+    let selectors = Vec::from_iter(strings(entry, "selectors").iter().filter_map(|text| super::selector::parse(text)));
+    let paths =
+        selectors.iter().flat_map(|selector| (1..=selector.len()).filter_map(move |depth| selector.get(..depth)));
+    let limits = paths.filter_map(|path| parts.get(path)).cloned();
+    limits.reduce(|all, limits| strictest(&all, &limits)).unwrap_or_else(unrestricted)
 }
 
 pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {

@@ -43,10 +43,8 @@ pub(super) fn cut(
     let header = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
     let header = json::parse(header.as_bytes())?;
     let creator = outline.creator.as_ref().map(|creator| json::parse(creator.json.as_bytes())).transpose()?;
-    let objects = document
-        .list()
-        .cloned()
-        .unwrap_or_else(|| Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) });
+    let single = || Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) };
+    let objects = document.list().cloned().unwrap_or_else(single);
     let own = properties(document.bundle().or(Some(&header))).filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
     let mut members: Vec<_> = own.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
     members.extend(creator.map(|creator| (CREATOR.into(), creator)));
@@ -65,10 +63,7 @@ pub(super) fn cut(
         {
             values += part.derived.len();
         }
-        match values {
-            ..=VALUES_MAX => Ok(part),
-            _ => Err(TOO_MANY_VALUES),
-        }
+        if values > VALUES_MAX { Err(TOO_MANY_VALUES) } else { Ok(part) }
     })?;
     Ok((units, outline.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
 }
@@ -85,7 +80,6 @@ pub(super) fn cut_outside(
     Ok(json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?.into_iter().skip(1))
 }
 
-/// Document-level metadata derived from the objects.
 struct DocumentMetadata {
     /// The position of the object whose name is the title.
     title: Option<usize>,
@@ -97,7 +91,7 @@ struct DocumentMetadata {
 struct Creator {
     uuid: ObjectUuid,
     json: String,
-    /// `None` if it stays in the container, where detectors look for the name of a source that must not be named.
+    /// The creator's own marking; `None` keeps the creator in the container, where detectors look for the source's name.
     marking: Option<Marking>,
 }
 
@@ -171,13 +165,8 @@ impl StixSplitRule<'_, '_> {
         if let Some(name) = object.get("name").filter(|_| outline.title == Some(at)) {
             let marking = facts.covering(&key("name"));
             let fields = vec![("title", name.raw.to_owned())];
-            part.derived.push(DerivedUnit {
-                kind: UnitKind::Other,
-                type_name: TITLE.into(),
-                uuid: None,
-                marking,
-                fields,
-            });
+            let type_name = TITLE.to_owned();
+            part.derived.push(DerivedUnit { kind: UnitKind::Other, type_name, uuid: None, marking, fields });
         }
         part
     }
@@ -219,7 +208,8 @@ impl StixSplitRule<'_, '_> {
     /// Creates units for labels, granular markings, the properties that they select, and optional references.
     fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let facts = self.objects.get(at)?;
-        let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&selector_of(inside))).flatten();
+        let path = || Vec::from_iter(inside.iter().copied().map(selector::Step::from));
+        let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&path())).flatten();
         let marking = || granular.map_or(facts.marking.clone(), |part| strictest(&facts.marking, part));
         let other = |marking| {
             let is_creator = self.survey.creators.contains_key(&facts.id);
@@ -266,8 +256,4 @@ const COPIED_BYTES_MAX: usize = 256;
 
 fn key(name: &str) -> [selector::Step; 1] {
     [selector::Step::Key(name.to_owned())]
-}
-
-fn selector_of(steps: &[Step<'_>]) -> selector::Selector {
-    steps.iter().map(|step| (*step).into()).collect()
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use thiserror::Error;
 
 use super::pattern::{Pattern, PatternLimit, PatternParseError};
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::labelling::printable;
 
 /// Longest type name (STIX 2.1 section 11.2.1).
@@ -121,16 +121,13 @@ pub enum InvalidStixObject {
 }
 
 /// Checks one STIX 2.0 or 2.1 object. Custom types, properties and extensions pass.
-///
-/// # Errors
-/// The first problem found.
 pub fn validate(object: &Value<'_>) -> Result<(), InvalidStixObject> {
     count_values(object).map(drop)
 }
 
 /// [`validate`], with the number of values in the object's pattern.
 pub(super) fn count_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
-    if !matches!(object.kind, Kind::Object(_)) {
+    if !object.is_object() {
         return Err(InvalidStixObject::NotAnObject);
     }
     let type_name = text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;

@@ -22,15 +22,12 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
         let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
         report.require(exists, "6.1.12", language, "this language tag is not registered");
     }
-    match document.get("source_lang") {
-        Some(source) => {
-            let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
-            report.require(!is_same, "6.1.28", &source, "equals the language of the document");
-        }
-        None => {
-            let is_translator = document.is("publisher/category", "translator");
-            report.require(!is_translator, "6.1.15", &document, "a translator must state `source_lang`");
-        }
+    if let Some(source) = document.get("source_lang") {
+        let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
+        report.require(!is_same, "6.1.28", &source, "equals the language of the document");
+    } else {
+        let is_translator = document.is("publisher/category", "translator");
+        report.require(!is_translator, "6.1.15", &document, "a translator must state `source_lang`");
     }
     document.get("category").iter().for_each(|category| check_category(category, report));
     if report.is_2_1() {

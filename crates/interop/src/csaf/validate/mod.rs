@@ -74,7 +74,7 @@ pub fn validate(document: &Value<'_>) -> Vec<Violation> {
     let root = LocatedValue::root(document);
     let version = if root.is("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
     let mut report = ValidationReport { version, violations: Vec::new() };
-    structure::ROOT.check(&root, &mut report);
+    structure::ROOT.check(SCHEMA, &root, &mut report);
     let tree = products::ProductGroups::check(&root, &mut report);
     document::check(&root, &mut report);
     let released = tracking::check(&root, &mut report);

@@ -176,12 +176,8 @@ fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     for file in helper.all("hashes/*") {
         let mut seen = HashSet::new();
         for algorithm in file.all("file_hashes/*/algorithm") {
-            report.require(
-                seen.insert(algorithm.text()),
-                "6.1.25",
-                &algorithm,
-                "the file already has a hash with this algorithm",
-            );
+            let is_new = seen.insert(algorithm.text());
+            report.require(is_new, "6.1.25", &algorithm, "the file already has a hash with this algorithm");
         }
     }
     if report.is_2_1() {
@@ -194,7 +190,7 @@ fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     }
 }
 
-/// Resolves composed products whose components are resolved, until only those remain that depend on a cycle.
+/// Finds products that are defined in terms of themselves, by topological sort: whatever remains depends on a cycle.
 fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let ids: Vec<_> = composed.iter().map(|it| it.text_at("full_product_name/product_id")).collect();
     let numbers: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();

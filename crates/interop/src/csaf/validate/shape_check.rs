@@ -4,15 +4,12 @@ use std::collections::HashSet;
 
 use super::node::LocatedValue;
 use super::shape::{SchemaField, SchemaShape};
-use super::{SCHEMA, ValidationReport, structure};
+use super::{ValidationReport, structure};
 use crate::json::Kind;
 
 impl SchemaShape {
-    pub(super) fn check(self, node: &LocatedValue<'_>, report: &mut ValidationReport) {
-        self.check_as(SCHEMA, node, report);
-    }
-
-    fn check_as(self, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
+    /// Reports each violation under the name `test`.
+    pub(super) fn check(self, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
         let text = node.value.text();
         match self {
             Self::Text => {
@@ -43,10 +40,10 @@ impl SchemaShape {
                     report.require(is_new, test, &item, "repeats an earlier item");
                 }
             }
-            Self::Changed(old, new) => (if report.is_2_1() { new } else { old }).check_as(test, node, report),
-            Self::Test(test, shape) => shape.check_as(test, node, report),
+            Self::Changed(old, new) => (if report.is_2_1() { new } else { old }).check(test, node, report),
+            Self::Test(test, shape) => shape.check(test, node, report),
             Self::Branch => {
-                structure::BRANCH.check_as(test, node, report);
+                structure::BRANCH.check(test, node, report);
                 let is_exclusive = node.members().count() <= 3;
                 report.require(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
             }
@@ -57,7 +54,7 @@ impl SchemaShape {
         if list.items().take(items_min).count() < items_min {
             report.add(test, list, format!("must be an array of {items_min} or more items"));
         }
-        list.items().for_each(|item| self.check_as(test, &item, report));
+        list.items().for_each(|item| self.check(test, &item, report));
     }
 }
 
@@ -79,7 +76,7 @@ fn check_object(
     }
     for (key, member) in node.members() {
         match fields.clone().find(|field| field.name == key) {
-            Some(field) => field.shape.check_as(test, &member, report),
+            Some(field) => field.shape.check(test, &member, report),
             None => report.require(!report.is_2_1(), test, &member, "is not a member that CSAF 2.1 allows here"),
         }
     }

@@ -61,7 +61,7 @@ macro_rules! cpe_component {
 }
 use {cpe_2_3, cpe_component};
 
-/// The pattern of CSAF 2.0 is not anchored at the end of this form, and published advisories rely on that.
+/// Accepts trailing text after a CPE 2.3 name, as the CSAF 2.0 schema does. Published advisories rely on that.
 pub(super) fn is_cpe_2_0(text: &str) -> bool {
     starts_with_cpe_parts(text) || is_cpe_uri(text)
 }

@@ -46,6 +46,7 @@ pub(crate) fn has_records(text: &[u8]) -> bool {
 }
 
 /// Decodes one file with all that is in it, within one set of limits.
+#[derive(Default)]
 pub(super) struct Decoder {
     /// The code page given by the publisher.
     code_page: Option<CodePage>,
@@ -61,17 +62,8 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) const fn new(code_page: Option<CodePage>) -> Self {
-        Self {
-            code_page,
-            inflated_left: INFLATED_BYTES_MAX,
-            text_bytes: 0,
-            files: 0,
-            depth: 0,
-            notes: Vec::new(),
-            holds: Vec::new(),
-            uncertain_code_page: None,
-        }
+    pub(super) fn new(code_page: Option<CodePage>) -> Self {
+        Self { code_page, inflated_left: INFLATED_BYTES_MAX, ..Self::default() }
     }
 
     /// `declared` is the code page that a mail states for the file.
@@ -98,7 +90,7 @@ impl Decoder {
         if self.text_bytes > LIST_BYTES_MAX || self.inflated_left == 0 {
             Err(too_much_text())
         } else if self.files > FILES_MAX {
-            Err(IntakeError::new(format!("it has more than {FILES_MAX} files or messages"), "publish it in parts"))
+            Err(IntakeError::more_than(FILES_MAX, "files or messages"))
         } else {
             Ok(())
         }
@@ -230,12 +222,8 @@ impl Decoder {
             let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
             word::read(&root, metadata).map_err(|reason| unreadable("Word document", reason))
         } else if is_workbook {
-            let workbook = workbook::read_within(file, &mut self.inflated_left)?;
-            Ok(DecodedFile {
-                sheets: workbook.sheets,
-                metadata: workbook.outside_cells,
-                ..DecodedFile::new(ListFileKind::Workbook)
-            })
+            let workbook::Workbook { sheets, outside_cells } = workbook::read_within(file, &mut self.inflated_left)?;
+            Ok(DecodedFile { sheets, metadata: outside_cells, ..DecodedFile::new(ListFileKind::Workbook) })
         } else {
             let hint = "save it as .docx, .xlsx, .ods or PDF; `--format file` shares it unchanged as a signed file";
             Err(IntakeError::new("it is an office document of a kind that is not read for indicators", hint))
@@ -275,10 +263,8 @@ impl Decoder {
         let content = self.extracted("PDF document", file)?;
         let text = pdf::join_wrapped_values(&content.body.join("\n"));
         self.holds.extend(pdf::misaligned_row(&text).map(|row| {
-            format!(
-                "a table of the PDF names victims or labels, and the columns of `{}` are unclear",
-                short(&row.replace('\t', " "))
-            )
+            let row = short(&row.replace('\t', " "));
+            format!("a table of the PDF names victims or labels, and the columns of `{row}` are unclear")
         }));
         let mut document = DecodedFile { metadata: content.other, ..DecodedFile::new(ListFileKind::Pdf) };
         document.add_text("", text);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::document::RecordTable;
 use crate::extract::TextFragment;
 use crate::intake::{FileSample, IntakeError};
-use crate::json::{self, Kind, Value};
+use crate::json::{self, Value};
 
 const HEADER: [&str; 13] = [
     "time",
@@ -33,7 +33,7 @@ pub(super) fn is_n6(text: &[u8]) -> bool {
 
 fn is_event(value: &Value<'_>) -> bool {
     let has = |key| value.get(key).is_some();
-    value.get("category").and_then(Value::text).is_some_and(|category| !category.trim().is_empty())
+    value.text_at("category").is_some_and(|category| !category.trim().is_empty())
         && (has("restriction") || has("source") && has("confidence") && has("time"))
 }
 
@@ -52,10 +52,7 @@ pub(super) fn read(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
             others.insert((key.to_owned(), text_of(value)));
         }
         if others.len() > OTHER_VALUES_MAX {
-            return Err(IntakeError::new(
-                format!("it has more than {OTHER_VALUES_MAX} other values"),
-                "publish it in parts",
-            ));
+            return Err(IntakeError::more_than(OTHER_VALUES_MAX, "other values"));
         }
         records.add(HEADER.map(|column| cell(event, column)).each_ref().map(String::as_str))
     };
@@ -88,8 +85,5 @@ fn address(value: &Value<'_>) -> String {
 }
 
 fn text_of(value: &Value<'_>) -> String {
-    match value.kind {
-        Kind::Scalar if value.raw == "null" => String::new(),
-        _ => value.text().map_or_else(|| value.raw.to_owned(), Into::into),
-    }
+    if value.raw == "null" { String::new() } else { value.text().map_or_else(|| value.raw.to_owned(), Into::into) }
 }

@@ -64,10 +64,9 @@ pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
 
 fn sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
     for child in parent.children.iter().filter(|child| !child.is_set("negate")) {
-        let is = |operator| child.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
         match child.name.as_str() {
             "IndicatorItem" => terms.push(child),
-            "Indicator" if is("OR") || is("AND") && child.children.len() == 1 => sufficient_terms(child, terms),
+            "Indicator" if child.is_disjunction() => sufficient_terms(child, terms),
             _ => {}
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::list::cell;
 use crate::list::column::ColumnMeaning;
-use crate::list::entry::TypedListValue;
+use crate::list::entry::ListValue;
 use crate::list::hint::TypeHint;
 
 /// Readers look this far for the end-of-file marker.
@@ -54,7 +54,7 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
     joined
 }
 
-/// A name in a sentence is not an indicator just because a line happens to begin with it.
+/// Whether `next` continues a wrapped sentence, so that a domain at its start is not mistaken for a list entry.
 fn continues_sentence(line: &str, next: &str) -> bool {
     let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN && cell::leading(line, TypeHint::Any).entries.is_empty();
     is_prose
@@ -63,7 +63,7 @@ fn continues_sentence(line: &str, next: &str) -> bool {
         && line.ends_with(|c: char| c.is_alphabetic() || c == ',')
         && next.starts_with(char::is_lowercase)
         && (next.contains(' ') || next.ends_with('.'))
-        && !cell::leading(next, TypeHint::Any).entries.first().is_some_and(TypedListValue::is_evident)
+        && !cell::leading(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
 }
 
 /// The number of following lines that complete a hash.
@@ -113,7 +113,7 @@ fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -
             let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
             (has_url_syntax || word.starts_with(char::is_lowercase))
                 && !word.ends_with(':')
-                && !TypedListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
+                && !ListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
         };
         is_cut || is_url && before.len() >= 2 * WRAPPED_BYTES_MIN && word == next && is_path()
     };

@@ -72,7 +72,7 @@ impl<'e> Stix1PackageReader<'e> {
         let is_indicator = |element: &XmlElement| element.name == "Indicator";
         let mut pending: Vec<&XmlElement> = root
             .descendants()
-            .filter(|it| is_expression(it) && !is_disjunction(it) || is_indicator(it) && it.is_set("negate"))
+            .filter(|it| is_expression(it) && !it.is_disjunction() || is_indicator(it) && it.is_set("negate"))
             .collect();
         while let Some(element) = pending.pop() {
             if self.operands.insert(element) {
@@ -143,13 +143,9 @@ impl<'e> Stix1PackageReader<'e> {
         let text = structure.descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
         let colour = signs::colour(stated.unwrap_or(&text));
         if colour.is_none() || stated.is_some() && !structure.children.is_empty() {
-            let shown = if text.is_empty() {
-                structure.attribute("color").or(structure.attribute("type"))
-            } else {
-                Some(&*text)
-            };
-            self.holds
-                .push(format!("the STIX marking `{}` is not a TLP label", short(shown.unwrap_or(&structure.name))));
+            let name = structure.attribute("color").or(structure.attribute("type")).unwrap_or(&structure.name);
+            let shown = short(if text.is_empty() { name } else { text.as_str() });
+            self.holds.push(format!("the STIX marking `{shown}` is not a TLP label"));
             self.records.metadata.push(TextFragment::property("statement", &text));
         }
         colour
@@ -174,7 +170,7 @@ impl<'e> Stix1PackageReader<'e> {
             match element.name.as_str() {
                 _ if element.is_set("negate") => {}
                 "Observable" | "Object" => pending.extend(element.children.iter().chain(self.referenced(element))),
-                "Observable_Composition" if is_disjunction(element) => pending.extend(element.children.iter().rev()),
+                "Observable_Composition" if element.is_disjunction() => pending.extend(element.children.iter().rev()),
                 "Properties" => {
                     element.descendants().try_for_each(|field| self.visit(field))?;
                     for (kind, field) in sufficient_fields(element) {
@@ -206,11 +202,6 @@ fn selects(path: &str, nodes: &str) -> bool {
     let mut alternatives = path.split('|').map(str::trim);
     let is_attributes = |it: &str| it.strip_suffix("/@*") == Some(nodes) || nodes == "//node()" && it == "//@*";
     alternatives.next() == Some(nodes) && alternatives.all(is_attributes)
-}
-
-fn is_disjunction(composition: &XmlElement) -> bool {
-    let is = |operator| composition.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
-    is("OR") || is("AND") && composition.children.len() == 1
 }
 
 /// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.

@@ -33,6 +33,12 @@ impl XmlElement {
         self.attribute(name).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
+    /// Whether one child of this logical expression is enough for a match.
+    pub(super) fn is_disjunction(&self) -> bool {
+        let is = |operator| self.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
+        is("OR") || is("AND") && self.children.len() == 1
+    }
+
     pub(super) fn children_named<'e>(&'e self, name: &'e str) -> impl Iterator<Item = &'e Self> {
         self.children.iter().filter(move |child| child.name == name)
     }

@@ -47,8 +47,7 @@ fn contains(bytes: &[u8], name: &[u8]) -> bool {
     bytes.windows(name.len()).any(|window| window == name)
 }
 
-/// # Errors
-/// A file that is damaged, encrypted or beyond a limit.
+/// Fails for a file that is damaged, encrypted or beyond a limit.
 pub(super) fn read(file: &[u8]) -> Result<Workbook, IntakeError> {
     read_within(file, &mut { extract::INFLATED_BYTES_MAX })
 }
@@ -99,7 +98,7 @@ fn listed(sheets: &[calamine::Sheet]) -> Result<Vec<calamine::Sheet>, IntakeErro
     if sheets.len() > SHEETS_MAX {
         return Err(too_large(&format!("{SHEETS_MAX} sheets")));
     }
-    // The library finds a sheet by its name, so the labels of the other one would be missed.
+    // The library finds sheets by name, so a second sheet with the same name would never be scanned for labels.
     if sheets.iter().map(|sheet| &sheet.name).collect::<BTreeSet<_>>().len() < sheets.len() {
         return Err(unreadable("two sheets have the same name"));
     }
@@ -137,7 +136,7 @@ impl WorkbookBudget {
         Ok((!text.is_empty()).then_some((position, text)))
     }
 
-    /// Empty columns are left out.
+    /// Writes a sheet's cells as tab-separated text, without its empty columns.
     fn sheet(
         &mut self,
         sheet: &calamine::Sheet,

@@ -105,7 +105,7 @@ fn level(element: &Value<'_>) -> Option<u8> {
 
 /// The strictest TLP level mentioned in the free text of an element or its children.
 fn colour_in_texts(element: &Value<'_>) -> Option<Tlp> {
-    let is_prose = element.get("type").and_then(Value::text).is_some_and(|name| name == "comment" || name == "text");
+    let is_prose = element.text_at("type").is_some_and(|name| name == "comment" || name == "text");
     let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
     let own = keys.filter_map(|key| signs::in_text(&element.get(key)?.text()?).tlp);
     let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));

@@ -63,14 +63,11 @@ fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
         }
         _ => {}
     }
-    match event.get("timestamp") {
-        Some(stated) if !is_blank(Some(stated)) && seconds(stated).is_none() => refuse(
-            "the event has an invalid `timestamp`",
-            "write seconds since 1970, or remove it and the hub sets it",
-            stated,
-        ),
-        _ => Ok(()),
+    if let Some(stated) = event.get("timestamp").filter(|it| !is_blank(Some(*it)) && seconds(it).is_none()) {
+        let hint = "write seconds since 1970, or remove it and the hub sets it";
+        return refuse("the event has an invalid `timestamp`", hint, stated);
     }
+    Ok(())
 }
 
 /// Detects an event index entry. It has the event's UUID and version, so publishing it would replace the real event.

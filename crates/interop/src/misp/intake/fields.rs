@@ -71,8 +71,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
 
     /// `made` and `category` are the UUID and category to fill in, if the element lacks them.
     fn element(&mut self, element: &Value<'_>, made: Option<ObjectUuid>, category: Option<&str>) {
-        let Kind::Object(fields) = &element.kind else { return };
-        if fields.is_empty() {
+        if element.fields().next().is_none() {
             return;
         }
         let completed = [("uuid", made.map(|uuid| uuid.hyphenated())), ("category", category.map(str::to_owned))];
@@ -82,8 +81,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             }
         }
         let uuid = made.or_else(|| element.get("uuid").and_then(scalars::uuid)).unwrap_or(ObjectUuid([0; 16]));
-        for (key, value) in fields {
-            let key: &str = key;
+        for (key, value) in element.fields() {
             let is_list = IDENTIFIED.contains(&key) || OTHER_LISTS.contains(&key);
             match completed.iter().find(|(name, _)| *name == key) {
                 Some((_, Some(text))) => self.text(value, text),
@@ -141,5 +139,5 @@ impl<'n, 'a> Normaliser<'n, 'a> {
 }
 
 fn has_whole_number_type(element: &Value<'_>) -> bool {
-    element.get("type").and_then(Value::text).is_some_and(|name| WHOLE_NUMBER_TYPES.contains(&&*name))
+    element.text_at("type").is_some_and(|name| WHOLE_NUMBER_TYPES.contains(&&*name))
 }

@@ -13,8 +13,8 @@
 use std::ops::RangeInclusive;
 
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::Value;
 
+use super::fields::uuid_at;
 use super::number::derived_uuid;
 use super::{Fields, IndexEntry};
 
@@ -46,8 +46,7 @@ impl IndexEntry {
 }
 
 pub(super) fn annotated_event(uuid: &ObjectUuid, event: &Fields) -> Option<ObjectUuid> {
-    let extended = event.get("extends_uuid").and_then(Value::as_str).filter(|_| is_annotation_event(uuid))?;
-    ObjectUuid::parse_hyphenated(extended).ok()
+    uuid_at(event, "extends_uuid").filter(|_| is_annotation_event(uuid))
 }
 
 fn compose([e, f, g, h, i]: [u8; 5], [j, k, l, m, n]: [u8; 5]) -> ObjectUuid {

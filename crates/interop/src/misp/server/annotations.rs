@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::annotation_event::annotated_event;
 use super::element::label;
-use super::fields::uuid_of;
+use super::fields::{uuid_at, uuid_of};
 use super::markings::ElementLabels;
 use super::tree::plain;
 use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
@@ -161,7 +161,6 @@ impl ServedEvent {
         let parent = element.path.iter().rev().nth(1).copied();
         let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
         let timestamp = plain(self.fields.get("timestamp"));
-        let named = |key: &str| ObjectUuid::parse_hyphenated(fields.get(key)?.as_str()?).ok();
         let subject = if own.kind == ElementKind::Proposal {
             let is_edit = parent.is_some() || !["", "0"].contains(&plain(fields.get("old_id")).as_str());
             let attribute = parent.map(|(_, uuid)| uuid).or(uuid_of(&fields)).filter(|_| is_edit);
@@ -176,7 +175,7 @@ impl ServedEvent {
             set(&mut fields, stated, defaults);
             attribute.unwrap_or(own.event)
         } else {
-            let subject = parent.map(|(_, uuid)| uuid).or(named("object_uuid")).unwrap_or(own.event);
+            let subject = parent.map(|(_, uuid)| uuid).or(uuid_at(&fields, "object_uuid")).unwrap_or(own.event);
             let about = (parent.map_or(ElementKind::Event, |(kind, _)| kind), subject);
             complete(&mut fields, own.kind, about, &creator, &timestamp);
             fields.insert("distribution".into(), own.labels.level().into());

@@ -95,9 +95,6 @@ impl CustomCluster {
 
     /// Reads one member of the list that a server pushes; `sender` is its creator if it names none. `is_lowered` says that the
     /// sender has lowered "connected communities" to "this community", as MISP does before it pushes.
-    ///
-    /// # Errors
-    /// See [`ClusterError`].
     pub fn pushed(pushed: &Json, sender: &Organisation, is_lowered: bool) -> Result<Self, ClusterError> {
         let given = pushed.get(CLUSTER).unwrap_or(pushed).as_object().ok_or(ClusterError::Incomplete)?;
         if is_true(given.get("default")) {
@@ -144,7 +141,7 @@ impl CustomCluster {
         if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
     }
 
-    /// `None` for one of MISP's own clusters, whose tags have names in place of UUIDs.
+    /// Reads a custom cluster. Returns `None` for MISP's built-in clusters, whose tags contain a name and not a UUID.
     fn of(galaxy: &Fields, fields: Fields) -> Option<Self> {
         let uuid = uuid_of(&fields)?;
         let tag = plain(fields.get("tag_name"));

@@ -9,6 +9,7 @@ mod tests;
 
 use serde_json::{Value, json};
 
+use super::fields::integer;
 use super::{Fields, is_true, members_mut, moment};
 use crate::misp::types::{default_category, is_category};
 use schema::{FieldRule, RecordSchema};
@@ -25,7 +26,7 @@ pub(super) fn conform(event: &mut Fields) {
     }
 }
 
-/// Makes `Tag`, if there is one, a list of tags with names.
+/// Normalises `Tag` to a list of objects with a `name`, unwrapping `{"Tag": ..}` and wrapping bare strings.
 pub(super) fn conform_tags(element: &mut Fields) {
     for tag in element.get_mut("Tag").and_then(Value::as_array_mut).into_iter().flatten() {
         if tag.is_string() {
@@ -34,10 +35,9 @@ pub(super) fn conform_tags(element: &mut Fields) {
             // In this form, the `local` flag is on the wrapper.
             let is_local = is_true(tag.get("local"));
             *tag = inner;
-            tag.as_object_mut()
-                .into_iter()
-                .filter(|_| is_local)
-                .for_each(|tag| drop(tag.insert("local".into(), true.into())));
+            if is_local && let Some(tag) = tag.as_object_mut() {
+                tag.insert("local".into(), true.into());
+            }
         }
     }
     repair_list(element, "Tag", RecordSchema::Tag, 0);
@@ -94,11 +94,9 @@ enum FieldRepair {
 }
 
 fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
+    use FieldRule::{Name, Required, RequiredModel, Score, Text};
     let outcome = match (element.get(key), rule) {
-        (
-            None,
-            FieldRule::Text(_) | FieldRule::Name | FieldRule::Required | FieldRule::Score | FieldRule::RequiredModel,
-        ) => check(&Value::Null, rule, timestamp),
+        (None, Text(_) | Name | Required | Score | RequiredModel) => check(&Value::Null, rule, timestamp),
         (None, _) => FieldRepair::Valid,
         (Some(value), _) => check(value, rule, timestamp),
     };
@@ -193,10 +191,6 @@ fn keep_original(element: &mut Fields, key: &str, original: Value) {
         Some(Value::Object(originals)) => drop(originals.insert(key.to_owned(), original)),
         _ => drop(element.insert(ORIGINAL.to_owned(), Fields::from_iter([(key.to_owned(), original)]).into())),
     }
-}
-
-fn integer(value: &Value) -> Option<u64> {
-    value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
 /// PyMISP looks for an object's template in a directory of that name.

@@ -10,10 +10,10 @@ use super::draft::STANDING;
 use super::newcomers::NewElementWriter;
 use super::number::new_uuid;
 use super::tokens::RawJsonWriter;
-use super::values::{event_of, time_of};
+use super::values::{event_of, time_of, uuid_of};
 use crate::format::ParseError;
-use crate::json::{Kind, Value, parse_large};
-use crate::misp::units::is_true;
+use crate::json::{Kind, parse_large};
+use crate::misp::labels::is_true;
 use crate::misp::{not_misp, single};
 
 /// An event submitted by a client.
@@ -56,14 +56,15 @@ impl Contribution {
         let document = parse_large(&native)?;
         let event = event_of(single(&document)?);
         let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
-        let uuid = event.get("uuid").map_or_else(
-            || Some(new_uuid(&[b"event", &spare.0])),
-            |uuid| ObjectUuid::parse_hyphenated(&uuid.text()?).ok(),
-        );
-        let uuid = uuid.ok_or(ParseError::NoUuid("event"))?;
+        let uuid = match event.get("uuid") {
+            Some(_) => uuid_of(event).ok_or(ParseError::NoUuid("event"))?,
+            None => new_uuid(&[b"event", &spare.0]),
+        };
         let saved = time_of(event).filter(|saved| (1..now.0).contains(saved)).unwrap_or(now.0);
+        let name = event.get("Orgc").and_then(|creator| creator.text_at("name"));
+        let is_named = name.is_some_and(|name| !name.is_empty());
         let creator = match creator {
-            Creator::IfUnnamed(_) if event.get("Orgc").is_some_and(names_somebody) => None,
+            Creator::IfUnnamed(_) if is_named => None,
             Creator::Always(creator) | Creator::IfUnnamed(creator) => Some(creator),
         };
         let creator = creator.map(|creator| json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }));
@@ -83,15 +84,11 @@ impl Contribution {
         for (key, value) in members.iter().filter(|(key, _)| !is_stated(key)) {
             newcomers.write_field(key, value, &mut out);
         }
-        let title = event.get("info").and_then(Value::text).unwrap_or_default().into_owned();
+        let title = event.text_at("info").unwrap_or_default().into_owned();
         let is_published = is_true(event.get("published"));
         let document = out.end_event().finish_in(native);
         Ok(Self { uuid, version: ObjectVersion(saved), title, is_published, document })
     }
-}
-
-fn names_somebody(creator: &Value<'_>) -> bool {
-    creator.get("name").and_then(Value::text).is_some_and(|name| !name.is_empty())
 }
 
 #[cfg(test)]

@@ -10,9 +10,11 @@ mod words;
 use serde_json::Value;
 
 use super::fields::uuid_of;
-use super::terms::{CriteriaError, FilterTerms, TermMatchMode};
-use super::{Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain, text};
-use attributes::{AttributeCriteria, tag_names};
+use super::terms::{CriteriaError, FilterTerms, MatchMode};
+use super::{
+    Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain, tag_names, text,
+};
+use attributes::AttributeCriteria;
 use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_on, terms};
 
 pub use order::{ResultOrder, SortKey};
@@ -101,7 +103,7 @@ impl SearchCriteria {
     /// # Errors
     /// A filter is invalid or unsupported.
     pub fn read(asked: &Fields, scope: RestSearchScope, now: u64) -> Result<Self, CriteriaError> {
-        let mut criteria = Self::read_with(asked, scope, TermMatchMode::Observable, now)?;
+        let mut criteria = Self::read_with(asked, scope, MatchMode::Observable, now)?;
         if let Some((demanding, excluding)) = criteria.event.all_tags.take().map(FilterTerms::split) {
             (criteria.event.all_tags, criteria.event.excluded_tags) = (Some(demanding), excluding);
         }
@@ -115,20 +117,15 @@ impl SearchCriteria {
     /// A parameter is invalid or unknown.
     pub fn read_index(asked: &Fields, now: u64) -> Result<Self, CriteriaError> {
         let asked = parameters::of_index(asked);
-        let criteria = Self::read_with(&asked, RestSearchScope::Events, TermMatchMode::ObservableOrPart, now)?;
+        let criteria = Self::read_with(&asked, RestSearchScope::Events, MatchMode::ObservableOrPart, now)?;
         refuse_unknown(&asked, &INDEX_OPTIONS).map(|()| criteria)
     }
 
-    fn read_with(
-        asked: &Fields,
-        scope: RestSearchScope,
-        values: TermMatchMode,
-        now: u64,
-    ) -> Result<Self, CriteriaError> {
+    fn read_with(asked: &Fields, scope: RestSearchScope, values: MatchMode, now: u64) -> Result<Self, CriteriaError> {
         if let Some(field) = UNSUPPORTED.into_iter().find(|field| asked.get(*field).is_some_and(is_on)) {
             return Err(CriteriaError::Unsupported(field));
         }
-        let whole = |names: &[&str]| terms(asked, names, TermMatchMode::Whole);
+        let whole = |names: &[&str]| terms(asked, names, MatchMode::Whole);
         let span = |names: &[&str]| TimeFilter::read(asked, names, now);
         let of_events = scope == RestSearchScope::Events;
         let mut attribute = AttributeCriteria::read(asked, scope, values, now)?;
@@ -140,7 +137,7 @@ impl SearchCriteria {
             tags: whole(&["event_tags"])?,
             all_tags: attribute.tags.take_if(|_| of_events),
             excluded_tags: None,
-            title: terms(asked, &["eventinfo"], TermMatchMode::Part)?,
+            title: terms(asked, &["eventinfo"], MatchMode::Part)?,
             threat_level: whole(&["threatlevel", "threat_level_id"])?,
             analysis: whole(&["analysis"])?,
             distribution: whole(&["distribution"])?,
@@ -276,7 +273,7 @@ impl TagCriteria {
     /// # Errors
     /// No name, or too many.
     pub fn read(asked: &Fields) -> Result<Self, CriteriaError> {
-        terms(asked, &["tagname", "tag", "name"], TermMatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
+        terms(asked, &["tagname", "tag", "name"], MatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
     }
 
     /// Whether a tag name matches.

@@ -12,10 +12,9 @@ use super::tokens::RawJsonWriter;
 use super::values::event_of;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
-use crate::misp::labels::TAG_KEYS;
+use crate::misp::labels::{TAG_KEYS, is_true};
 use crate::misp::references::{COPIES, copied_in, uuid_at};
 use crate::misp::single;
-use crate::misp::units::is_true;
 
 /// Lists whose members MISP marks as deleted.
 pub const DELETABLE: [&str; 3] = ["Attribute", "Object", "EventReport"];
@@ -136,7 +135,7 @@ fn write_member(list: &str, member: &Value<'_>, around: ChildDeletion<'_>, out: 
         ChildDeletion::Stays(_) if DELETABLE.contains(&list) && is_true(member.get("deleted")) => {
             (ChildDeletion::Gone, false)
         }
-        ChildDeletion::Stays(_) if !matches!(member.kind, Kind::Object(_)) => return out.value(member.raw),
+        ChildDeletion::Stays(_) if !member.is_object() => return out.value(member.raw),
         ChildDeletion::Stays(gone) => (around, copied_in(member).any(|uuid| gone.contains(&uuid))),
         _ => (around, false),
     };

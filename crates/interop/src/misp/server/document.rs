@@ -20,18 +20,12 @@ pub struct DocumentWriter<W> {
 
 impl<W: Write> DocumentWriter<W> {
     /// Begins `{"Event": {..}}`.
-    ///
-    /// # Errors
-    /// Writing to `out` fails.
     pub fn new(mut out: W) -> io::Result<Self> {
         write!(out, "{{\"{WRAPPER}\":{{")?;
         Ok(Self { out, lists: Vec::new(), fields: Fields::new() })
     }
 
     /// Writes the elements of a portion. Portions come in the order in which they are made.
-    ///
-    /// # Errors
-    /// Writing to `out` fails.
     pub fn add(&mut self, portion: ServedEvent) -> io::Result<()> {
         self.fields = portion.fields;
         for list in CONTENT {
@@ -57,9 +51,6 @@ impl<W: Write> DocumentWriter<W> {
     }
 
     /// Writes the event-level fields, then the fields in `beside` next to the `Event` wrapper.
-    ///
-    /// # Errors
-    /// Writing to `out` fails.
     pub fn finish(mut self, beside: &Fields) -> io::Result<()> {
         let mut is_first = self.lists.is_empty();
         self.out.write_all(if is_first { b"" } else { b"]" })?;

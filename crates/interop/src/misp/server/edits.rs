@@ -7,9 +7,9 @@ use super::newcomers::NewElementWriter;
 use super::tokens::RawJsonWriter;
 use super::tree::Element;
 use super::values::uuid_of;
-use super::{ElementKind, EventName, ServedEvent, members};
+use super::{ElementKind, EventName, ServedEvent, tag_names};
 use crate::format::ParseError;
-use crate::json::{Kind, Value, parse};
+use crate::json::{Value, parse, quoted};
 use crate::misp::{WRAPPER, not_misp};
 
 /// A list in an event to which elements can be added.
@@ -54,15 +54,13 @@ impl ElementAddition {
     }
 
     /// Like [`ElementAddition::read`], but also supports reports.
-    ///
-    /// # Errors
-    /// As [`ElementAddition::read`].
     pub fn of_kind(body: &[u8], list: ElementKind, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
         let body = parse(body)?;
-        let unwrapped = body.get(list.key()).filter(|_| list != ElementKind::Object || is_alone(&body));
+        let may_be_wrapper = list != ElementKind::Object || body.fields().count() == 1;
+        let unwrapped = body.get(list.key()).filter(|_| may_be_wrapper);
         let body = unwrapped.unwrap_or(&body);
         let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
-        if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
+        if elements.is_empty() || elements.iter().any(|element| !element.is_object()) {
             return Err(not_misp("expected an element or a list of elements"));
         }
         let mut out = RawJsonWriter::event();
@@ -77,11 +75,6 @@ impl ElementAddition {
         let uuids: Option<Vec<ObjectUuid>> = written.unwrap_or_default().iter().map(uuid_of).collect();
         Ok(Self { uuids: uuids.ok_or(ParseError::NoUuid("element"))?, change })
     }
-}
-
-/// Whether `body` has a single key, and so can be a wrapper.
-fn is_alone(body: &Value<'_>) -> bool {
-    body.fields().count() == 1
 }
 
 /// An edit to an element.
@@ -133,7 +126,7 @@ impl Element<'_> {
 
     /// Whether it has a tag.
     pub fn has_tag(&self, name: &str) -> bool {
-        members(self.fields, "Tag").any(|tag| tag.get("name").and_then(serde_json::Value::as_str) == Some(name))
+        tag_names(self.fields).any(|tag| tag == name)
     }
 
     /// Builds the event update that applies `edit` to this element.
@@ -156,11 +149,11 @@ impl Element<'_> {
         match edit {
             ElementEdit::Fields(body) => {
                 let fields = parse(body)?;
-                if !matches!(fields.kind, Kind::Object(_)) {
+                if !fields.is_object() {
                     return Err(not_misp("the change of an element is not an object"));
                 }
                 let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
-                let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(&fields);
+                let inner = wrapper.filter(|inner| inner.is_object()).unwrap_or(&fields);
                 for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
                     out.field(key, value.raw);
                 }
@@ -178,15 +171,8 @@ impl Element<'_> {
 }
 
 fn write_tag(out: &mut RawJsonWriter, name: &str, (flag, is_set): (&str, bool)) {
-    out.key("Tag");
-    out.open('[');
-    out.open('{');
-    out.text("name", name);
-    if is_set {
-        out.field(flag, "true");
-    }
-    out.close('}');
-    out.close(']');
+    let flag = if is_set { format!(r#","{flag}":true"#) } else { String::new() };
+    out.field("Tag", &format!(r#"[{{"name":{}{flag}}}]"#, quoted(name)));
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::conform::conform_tags;
-use super::fields::uuid_of;
+use super::fields::{uuid_at, uuid_of};
 use super::markings::{ElementLabels, EventLabels};
 use super::number::{Numbering, derived_uuid, number_of_name};
 use super::{Fields, members_mut};
@@ -40,8 +40,7 @@ pub(super) fn complete_object<'m>(
     let number = |uuid: ObjectUuid| Value::from(around.numbering.number_of(&uuid).to_string());
     for reference in members_mut(object, "ObjectReference") {
         // The ids that a reference had at its source would name other elements here.
-        let target = reference.get("referenced_uuid").and_then(Value::as_str);
-        let target = target.and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
+        let target = uuid_at(reference, "referenced_uuid");
         reference.insert("referenced_id".into(), target.map_or_else(|| "0".into(), number));
         reference.insert("object_id".into(), number(uuid));
     }
@@ -89,7 +88,8 @@ pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option
     let Some(tags) = tags.as_array_mut() else { return };
     let names: Vec<String> = tags.iter().filter_map(|tag| Some(tag.get("name")?.as_str()?.to_owned())).collect();
     for label in &labels.tags {
-        let is_said = names.iter().any(|name| says(name, label))
+        // TLP 1.0 called CLEAR "white".
+        let is_said = names.iter().any(|name| name == label || (name == "tlp:white" && label == "tlp:clear"))
             || around.is_some_and(|around| around.tags.contains(label))
             // Readers assume the default.
             || label == DEFAULT_PAP;
@@ -104,11 +104,6 @@ pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option
 }
 
 const DEFAULT_PAP: &str = "PAP:AMBER";
-
-/// Whether a tag expresses a label. TLP 1.0 called CLEAR "white".
-fn says(name: &str, label: &str) -> bool {
-    name == label || (name == "tlp:white" && label == "tlp:clear")
-}
 
 pub(super) fn complete_tag(tag: &mut Fields) {
     let Some(name) = tag.get("name").and_then(Value::as_str).map(str::to_owned) else { return };

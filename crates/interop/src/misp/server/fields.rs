@@ -5,8 +5,21 @@ use serde_json::Value;
 
 use super::Fields;
 
-pub(super) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
+pub(crate) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
+    uuid_at(element, "uuid")
+}
+
+pub(super) fn uuid_at(element: &Fields, key: &str) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(element.get(key)?.as_str()?).ok()
+}
+
+/// The value itself if it is an object, or the objects in it if it is an array.
+pub(super) fn objects_in(value: &mut Value) -> impl Iterator<Item = &mut Fields> {
+    let values = match value {
+        Value::Array(members) => members.as_mut_slice(),
+        one => std::slice::from_mut(one),
+    };
+    values.iter_mut().filter_map(Value::as_object_mut)
 }
 
 /// Whether a flag is set, in any of the forms in which MISP writes it.
@@ -20,5 +33,9 @@ pub fn is_true(flag: Option<&Value>) -> bool {
 }
 
 pub(super) fn timestamp_of(element: &Fields) -> u64 {
-    element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok())).unwrap_or_default()
+    element.get("timestamp").and_then(integer).unwrap_or_default()
+}
+
+pub(super) fn integer(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }

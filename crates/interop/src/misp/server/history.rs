@@ -18,7 +18,7 @@ use super::fields::{timestamp_of, uuid_of};
 use super::for_server::unstamp_attributes;
 use super::outline::{EventOutline, IN_OBJECT, OutlineElement};
 use super::tree::plain;
-use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
+use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut, tag_names};
 use crate::misp::portions::CONTENT;
 
 /// The distribution of a tombstone. It must not propagate, because downstream servers may still be entitled to the element.
@@ -149,17 +149,11 @@ impl EventHistory {
     }
 
     /// Writes the last version, with tombstones. The portions are the same as were [added](Self::add), if any version was.
-    ///
-    /// # Errors
-    /// Any error from `portions` or `out`.
     pub fn write(&self, portions: impl Iterator<Item = io::Result<ServedEvent>>, out: impl Write) -> io::Result<()> {
         self.write_with(portions, &Fields::new(), out)
     }
 
     /// Like [`Self::write`], but adds the fields in `beside` next to the `Event` wrapper.
-    ///
-    /// # Errors
-    /// Any error from `portions` or `out`.
     pub fn write_with(
         &self,
         portions: impl Iterator<Item = io::Result<ServedEvent>>,
@@ -282,12 +276,8 @@ fn level_of(element: &Fields) -> Option<u8> {
     plain(element.get("distribution")).bytes().next()
 }
 
-fn tag_names(element: &Fields) -> impl Iterator<Item = String> {
-    members(element, "Tag").filter_map(|tag| Some(tag.get("name")?.as_str()?.to_lowercase()))
-}
-
 fn remember_tags(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>>) {
-    for name in tag_names(element) {
+    for name in tag_names(element).map(str::to_lowercase) {
         let shared = names.get(name.as_str()).cloned().unwrap_or_else(|| name.into());
         names.insert(shared.clone());
         tags.push(shared);
@@ -301,7 +291,7 @@ fn remove_tags(element: &mut Fields, fetched: &Tags) {
     if fetched.is_empty() {
         return;
     }
-    let current: HashSet<String> = tag_names(element).collect();
+    let current: HashSet<String> = tag_names(element).map(str::to_lowercase).collect();
     for name in fetched.iter().filter(|name| !current.contains(name.as_ref())) {
         append(element, "Tag", json!({ "name": name.as_ref(), "deleted": true, "local": false }));
     }

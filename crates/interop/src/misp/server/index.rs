@@ -14,7 +14,7 @@ pub struct IndexEntry {
     pub(super) event: Fields,
     /// The number of attributes that have each tag, by tag name and colour.
     attribute_tags: BTreeMap<(String, String), usize>,
-    /// Its elements other than attributes, so that a look-up opens only the event that has one.
+    /// The kind and UUID of each element except attributes, so that a lookup loads only the event that contains it.
     others: BTreeSet<(ElementKind, ObjectUuid)>,
 }
 
@@ -83,9 +83,6 @@ impl From<&ServedEvent> for IndexEntry {
 
 impl IndexEntry {
     /// Builds the entry from the portions of an event.
-    ///
-    /// # Errors
-    /// The first error in `portions`.
     pub fn of<P: Borrow<ServedEvent>, E>(portions: impl IntoIterator<Item = Result<P, E>>) -> Result<Self, E> {
         let mut whole = Self::default();
         for portion in portions {

@@ -64,7 +64,7 @@ impl ServedEvent {
         portions.peek().is_some() && portions.all(|is_deleted| is_deleted)
     }
 
-    /// `None` if the portion has no attributes or reports.
+    /// Whether all attributes and reports in this part of the event are deleted; `None` if it has none.
     fn is_all_deleted(&self) -> Option<bool> {
         let is_deleted = |element: &Fields| is_true(element.get("deleted"));
         let attributes =

@@ -1,32 +1,22 @@
 //! Sets the distribution of a served event's reports, notes and clusters. MISP shares them according to their own `distribution`
 //! alone, and ignores their tags and original restrictions.
 
-use serde_json::Value;
-
 use super::Fields;
-use super::fields::uuid_of;
+use super::fields::{objects_in, uuid_of};
 use super::markings::EventLabels;
+use super::tree::plain;
 use crate::misp::Distribution;
 
 /// Sets the distribution from the marking, on elements that have one or are stricter than their event.
 pub(super) fn limit(fields: &mut Fields, markings: &EventLabels) {
     for (key, value) in fields.iter_mut() {
-        match value {
-            Value::Array(members) => {
-                // Attributes and objects already have their level, but their children may not.
-                let has_level = ["Attribute", "Object"].contains(&key.as_str());
-                for member in members.iter_mut().filter_map(Value::as_object_mut) {
-                    if !has_level {
-                        limit_one(member, markings);
-                    }
-                    limit(member, markings);
-                }
-            }
-            Value::Object(member) => {
+        // Attributes and objects already have their level, but their children may not.
+        let has_level = value.is_array() && ["Attribute", "Object"].contains(&key.as_str());
+        for member in objects_in(value) {
+            if !has_level {
                 limit_one(member, markings);
-                limit(member, markings);
             }
-            _ => {}
+            limit(member, markings);
         }
     }
 }
@@ -35,13 +25,13 @@ fn limit_one(element: &mut Fields, markings: &EventLabels) {
     let labels = uuid_of(element).and_then(|uuid| markings.of_other(&uuid));
     // Without a level MISP would apply its own default.
     let is_stricter = || labels.is_some_and(|labels| labels.level() < markings.container().level());
-    let Some(stated) = element.get("distribution").map(level_of).or_else(|| is_stricter().then(String::new)) else {
+    if !element.contains_key("distribution") && !is_stricter() {
         return;
-    };
-    let inherit = Distribution::Inherit.text();
+    }
+    let inherits = plain(element.get("distribution")) == Distribution::Inherit.text();
     let level = match labels {
         // Not every kind of element supports "inherit", so keep it only where the author used it.
-        Some(labels) if stated == inherit => labels.level_inside(markings.container()),
+        Some(labels) if inherits => labels.level_inside(markings.container()),
         Some(labels) => labels.level(),
         // The marking is unknown, so use the strictest level.
         None => Distribution::Organisation.text(),
@@ -52,10 +42,6 @@ fn limit_one(element: &mut Fields, markings: &EventLabels) {
         // The source's ID would identify a different group here.
         *group = "0".into();
     }
-}
-
-fn level_of(level: &Value) -> String {
-    level.as_str().map_or_else(|| level.to_string(), str::to_owned)
 }
 
 #[cfg(test)]

@@ -36,10 +36,7 @@ impl ElementLabels {
     }
 
     pub(super) fn group(&self) -> Option<GroupId> {
-        match self.distribution {
-            Distribution::SharingGroup(group) => Some(group),
-            _ => None,
-        }
+        if let Distribution::SharingGroup(group) = self.distribution { Some(group) } else { None }
     }
 
     /// Tags that give an element elsewhere the same marking, embargo and terms of use included.

@@ -24,8 +24,7 @@ use super::values::{time_of, uuid_of};
 use super::{Fields, ServedEvent, members};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse, parse_large};
-use crate::misp::labels::TAG_KEYS;
-use crate::misp::units::is_true;
+use crate::misp::labels::{TAG_KEYS, is_true};
 use crate::misp::{WRAPPER, not_misp};
 
 /// The sender of an update, with the event as that sender sees it. Updating a hidden element replaces its whole content, so that
@@ -77,9 +76,6 @@ pub fn merge(
 }
 
 /// [`merge`] for events of any size. `is_push` is set if the sender is a server. The result reuses the buffer of `change`.
-///
-/// # Errors
-/// As [`merge`].
 pub fn merge_packed(
     stored: &PackedEvent,
     change: Vec<u8>,
@@ -117,22 +113,17 @@ fn merge_into_tokens(
         UpdateSender::Client(_) => stamp.now.0,
     };
     let version = stamp.after.map_or(now, |after| now.max(after.0.saturating_add(1)));
-    let mut merge = EventMerger {
-        now: stamp.now.0,
-        newcomers: NewElementWriter::new(stamp.spare, stamp.now.0),
-        out: RawJsonWriter::event(),
-    };
+    let newcomers = NewElementWriter::new(stamp.spare, stamp.now.0);
+    let mut merge = EventMerger { now: stamp.now.0, newcomers, out: RawJsonWriter::event() };
     merge.fields(ElementVersions { old, new, shown }, Some(version), packed);
     let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
     let title = title.and_then(Value::text).unwrap_or_default().into_owned();
     let is_published = is_true(new.get("published"));
-    Ok((
-        MergedEvent { version: ObjectVersion(version), title, is_published, document: Vec::new() },
-        merge.out.end_event(),
-    ))
+    let merged = MergedEvent { version: ObjectVersion(version), title, is_published, document: Vec::new() };
+    Ok((merged, merge.out.end_event()))
 }
 
-/// An event in which only the lists of attributes and objects may be left unparsed.
+/// Parses all of an event's fields, except long lists of attributes and objects.
 fn with_short_lists<'a>(event: &Value<'a>) -> Value<'a> {
     let mut event = event.clone();
     if let Kind::Object(fields) = &mut event.kind {
@@ -165,7 +156,7 @@ struct ElementVersions<'p, 'a> {
     shown: SenderView<'p>,
 }
 
-/// Members of the event's lists that are missing from its [`ElementVersions`].
+/// The compressed attributes and objects of a large event, which its [`ElementVersions`] omit.
 #[derive(Clone, Copy)]
 struct PackedMembers<'p> {
     stored: &'p PackedEvent,
@@ -328,16 +319,14 @@ impl EventMerger {
         // An empty list was added when the event was served, so do not store it.
         if old.is_some() || !tags.is_empty() {
             self.out.key(key);
-            self.out.open('[');
-            tags.into_iter().for_each(|tag| self.out.value(tag));
-            self.out.close(']');
+            self.out.array(tags);
         }
     }
 }
 
 fn event_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
-    if matches!(event.kind, Kind::Object(_)) { Ok(event) } else { Err(not_misp("`Event` is not an object")) }
+    if event.is_object() { Ok(event) } else { Err(not_misp("`Event` is not an object")) }
 }
 
 #[cfg(test)]

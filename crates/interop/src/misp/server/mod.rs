@@ -51,7 +51,7 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::publish_share::PublishShare;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::format::RebuildError;
 use crate::misp::portions::CONTENT;
@@ -74,6 +74,7 @@ pub use document::DocumentWriter;
 pub use edits::{ElementAddition, ElementEdit, ElementList};
 pub use event_name::EventName;
 pub use fields::is_true;
+pub(crate) use fields::uuid_of;
 pub use for_server::unstamp_deleted_objects;
 pub(crate) use freetext::indicator;
 pub use freetext::{Indicator, indicators};
@@ -215,10 +216,7 @@ impl ServedEvent {
     /// Keeps only what MISP returns to a pushing server: the metadata and two empty lists.
     pub fn retain_outline(&mut self) {
         self.retain_metadata();
-        set_defaults(
-            &mut self.fields,
-            ["RelatedEvent", "CryptographicKey"].map(|list| (list, Value::Array(Vec::new()))),
-        );
+        set_defaults(&mut self.fields, ["RelatedEvent", "CryptographicKey"].map(|list| (list, json!([]))));
     }
 
     fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
@@ -293,13 +291,8 @@ fn add_lists(event: &mut Fields) {
 
 fn event_fields(document: &[u8]) -> Result<Fields, RebuildError> {
     let document: Value = serde_json::from_slice(document).map_err(|_| RebuildError::Number)?;
-    match document {
-        Value::Object(mut fields) => match fields.remove("Event") {
-            Some(Value::Object(event)) => Ok(event),
-            _ => Ok(fields),
-        },
-        _ => Err(RebuildError::Conflict),
-    }
+    let Value::Object(mut fields) = document else { return Err(RebuildError::Conflict) };
+    Ok(if let Some(Value::Object(event)) = fields.remove("Event") { event } else { fields })
 }
 
 fn organisation(organisation: &Organisation) -> Fields {
@@ -313,7 +306,7 @@ fn organisation(organisation: &Organisation) -> Fields {
 
 /// Gives an organisation named in the event a valid UUID and a numeric ID.
 fn numbered(mut organisation: Fields) -> Fields {
-    let uuid = fields::uuid_of(&organisation)
+    let uuid = uuid_of(&organisation)
         .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);
@@ -322,7 +315,11 @@ fn numbered(mut organisation: Fields) -> Fields {
     organisation
 }
 
-fn members<'f>(fields: &'f Fields, list: &str) -> impl Iterator<Item = &'f Fields> + use<'f> {
+fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
+    members(element, "Tag").filter_map(|tag| tag.get("name")?.as_str())
+}
+
+pub(crate) fn members<'f>(fields: &'f Fields, list: &str) -> impl Iterator<Item = &'f Fields> + use<'f> {
     fields.get(list).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
 }
 

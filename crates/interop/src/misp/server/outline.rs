@@ -23,7 +23,6 @@ pub(super) const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventOutline(Vec<u8>);
 
-/// One element of an [`EventOutline`].
 pub(super) struct OutlineElement {
     pub(super) uuid: ObjectUuid,
     pub(super) list: &'static str,

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::fields::objects_in;
 use super::{Fields, ServedEvent, is_true};
 use crate::misp::schema::is_server_local_field;
 
@@ -22,15 +23,10 @@ fn leave_out(fields: &mut Fields) {
     for (key, value) in fields.iter_mut() {
         match value {
             Value::Array(members) if is_server_local_field(key) => members.clear(),
-            Value::Array(members) => {
-                if LABELS.contains(&key.as_str()) {
-                    members.retain(|label| !is_unexported(label));
-                }
-                members.iter_mut().filter_map(Value::as_object_mut).for_each(leave_out);
-            }
-            Value::Object(member) => leave_out(member),
+            Value::Array(members) if LABELS.contains(&key.as_str()) => members.retain(|label| !is_unexported(label)),
             _ => {}
         }
+        objects_in(value).for_each(leave_out);
     }
 }
 

@@ -196,9 +196,6 @@ pub struct PackedServedEvent {
 
 impl PackedServedEvent {
     /// Packs the portions of an event; `None` if there are none.
-    ///
-    /// # Errors
-    /// The first error in `portions`.
     pub fn of<E>(portions: impl IntoIterator<Item = Result<ServedEvent, E>>) -> Result<Option<Self>, E> {
         let mut members = CompressedStrings::default();
         let mut numbers = HashMap::new();

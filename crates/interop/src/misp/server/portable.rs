@@ -5,6 +5,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::Fields;
+use super::fields::objects_in;
 
 /// Leading bytes that [`portable_uuid`] keeps: a range scan over them finds the stored UUID again.
 pub const PORTABLE_PREFIX_BYTES: usize = 6;
@@ -38,9 +39,7 @@ pub(super) fn make_portable(fields: &mut Fields) {
                     *text = portable_uuid(&uuid).hyphenated();
                 }
             }
-            Value::Array(members) => members.iter_mut().filter_map(Value::as_object_mut).for_each(make_portable),
-            Value::Object(member) => make_portable(member),
-            _ => {}
+            other => objects_in(other).for_each(make_portable),
         }
     }
 }

@@ -89,7 +89,7 @@ impl EventPortions {
     /// # Errors
     /// As [`Self::iter`].
     pub fn metadata(&self) -> Result<ServedEvent, RebuildError> {
-        // The portion past the end has only event-level fields.
+        // A portion number beyond the last selects no elements, which leaves only the event's own fields.
         let mut event = self.portion(self.plan.len())?;
         match self.plain_attributes() {
             Some(count) => drop(event.fields.insert(COUNT.to_owned(), count.to_string().into())),
@@ -141,9 +141,6 @@ fn is_attribute_value(field: &Attribute) -> bool {
 
 impl ServedEvent {
     /// Joins portions into one event; `None` if there are none.
-    ///
-    /// # Errors
-    /// The first error in `portions`.
     pub fn joined<E>(portions: impl IntoIterator<Item = Result<Self, E>>) -> Result<Option<Self>, E> {
         let mut portions = portions.into_iter();
         let Some(mut whole) = portions.next().transpose()? else { return Ok(None) };

@@ -71,7 +71,7 @@ fn owner(unit: &Unit) -> Option<&PathStep> {
 
 /// Keeps a marking's audience limits but not its usage limits, so that a comment does not change its indicator's PAP.
 fn disclosure(marking: &Marking) -> Marking {
-    // Written as a label, "no group" would be TLP:RED.
+    // An empty set of groups means "own organisation only". Use TLP:AMBER+STRICT for it, or it would be served as TLP:RED.
     let is_own = marking.groups.as_ref().is_some_and(|groups| groups.is_empty());
     let handling = HandlingRules {
         pap: Pap::Clear,

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::element::append;
 use super::fields::uuid_of;
+use super::tree::plain;
 use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, moment, number_of};
 use crate::sightings::{Sighting, SightingKind};
 
@@ -46,11 +47,7 @@ impl SightingReport {
     /// The request has no attribute or value, an unknown type, or an invalid time.
     pub fn read(asked: &Fields, attribute: &str, now: u64) -> Result<Self, CriteriaError> {
         let asked = asked.get("Sighting").and_then(Value::as_object).unwrap_or(asked);
-        let text = |key: &str| match asked.get(key) {
-            Some(Value::Number(number)) => number.to_string(),
-            Some(Value::String(text)) => text.trim().to_owned(),
-            _ => String::new(),
-        };
+        let text = |key: &str| plain(asked.get(key)).trim().to_owned();
         let values = asked.get("values").and_then(Value::as_array).into_iter().flatten();
         let values = values.filter_map(Value::as_str).map(str::to_owned);
         let values: Vec<String> = values.chain([text("value")]).filter(|value| !value.is_empty()).collect();

@@ -26,12 +26,11 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     }
     let value = plain_value(text("type"), text("value"))?;
     let signatures = signatures(text("type"), &value)?;
-    let event_uuid = uuid_of(event)?;
     let uuid = uuid_of(attribute)?;
     let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
     let priority = level.filter(|level| (1..=4).contains(level)).unwrap_or(4);
     let number: u64 = event.get("id").and_then(Value::as_str).and_then(|id| id.parse().ok()).unwrap_or_default();
-    let event = event_uuid.hyphenated();
+    let event = uuid_of(event)?.hyphenated();
     let attribute = uuid.hyphenated();
     let details = format!("priority:{priority}; metadata:misp_event {event}, misp_attribute {attribute}; ");
     Some(write_rules(signatures, &format!("MISP e{number}"), &value, &details, &uuid))
@@ -116,11 +115,8 @@ fn signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
         }
         "url" => url(value)?,
         "user-agent" => {
-            vec![RuleSignature::outgoing(
-                "http",
-                "user agent",
-                format!("http.user_agent; {}", whole(value, CaseMatch::Exact)?),
-            )]
+            let options = format!("http.user_agent; {}", whole(value, CaseMatch::Exact)?);
+            vec![RuleSignature::outgoing("http", "user agent", options)]
         }
         "ja3-fingerprint-md5" => {
             let is_digest = value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -154,20 +150,15 @@ fn network(value: &str) -> Option<String> {
     let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
     let address: IpAddr = address.parse().ok()?;
     let (narrowest, widest) = if address.is_ipv4() { (32, RULES_PREFIX_MIN.0) } else { (128, RULES_PREFIX_MIN.1) };
-    match prefix {
-        None => Some(address.to_string()),
-        Some(prefix) => {
-            let prefix: u8 = prefix.parse().ok()?;
-            (widest..=narrowest).contains(&prefix).then(|| format!("{address}/{prefix}"))
-        }
-    }
+    let Some(prefix) = prefix else { return Some(address.to_string()) };
+    let prefix: u8 = prefix.parse().ok()?;
+    (widest..=narrowest).contains(&prefix).then(|| format!("{address}/{prefix}"))
 }
 
 fn port(value: &str) -> Option<String> {
     value.parse::<u16>().ok().filter(|port| *port != 0).map(|port| port.to_string())
 }
 
-/// Whether subdomains also match.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SubdomainMatch {
     Alone,

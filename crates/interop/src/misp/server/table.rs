@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{CriteriaError, Fields, is_true};
+use super::{CriteriaError, Fields, is_true, tag_names};
 use crate::moment::date_of;
 use crate::observable::plain_value;
 use crate::spreadsheet::quote;
@@ -75,10 +75,8 @@ impl CsvColumns {
         const COLUMNS_MAX: usize = 64;
         let names = requested(asked);
         if names.len() > COLUMNS_MAX || !names.into_iter().all(|name| column(name).is_some()) {
-            return Err(CriteriaError::Invalid(
-                "requested_attributes",
-                "names of columns, such as `value` or `event_info`",
-            ));
+            let expected = "names of columns, such as `value` or `event_info`";
+            return Err(CriteriaError::Invalid("requested_attributes", expected));
         }
         Ok(Self::new(asked, with_context))
     }
@@ -131,24 +129,19 @@ fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Field
             plain_value(&text(attribute, "type"), &value).unwrap_or(value)
         }
         "date" => date_of(text(attribute, "timestamp").parse().unwrap_or(0)),
-        "attribute_tag" => tags(attribute),
+        "attribute_tag" => Vec::from_iter(tag_names(attribute)).join(","),
         "object_uuid" => of_object("uuid"),
         "object_name" => of_object("name"),
         "object_meta_category" => of_object("meta-category"),
         "event_member_org" => organisation("Org"),
         "event_source_org" => organisation("Orgc"),
-        "event_tag" => tags(event),
+        "event_tag" => Vec::from_iter(tag_names(event)).join(","),
         "event_id" => text(attribute, "event_id"),
         other => match other.strip_prefix("event_") {
             Some(key) => text(event, key),
             None => text(attribute, other),
         },
     }
-}
-
-fn tags(element: &Fields) -> String {
-    let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten();
-    tags.filter_map(|tag| tag.get("name")?.as_str()).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]

@@ -45,13 +45,9 @@ struct TaxonomyFile {
 #[derive(Deserialize)]
 struct TaxonomyTerm {
     value: String,
-    #[serde(default)]
     expanded: Option<String>,
-    #[serde(default)]
     description: Option<String>,
-    #[serde(default)]
     colour: Option<String>,
-    #[serde(default)]
     numerical_value: Option<Number>,
     #[serde(default)]
     exclusive: bool,

@@ -21,7 +21,7 @@ pub(super) struct FilterTerms {
 
 /// How terms are compared with a value. Letter case never matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TermMatchMode {
+pub(super) enum MatchMode {
     Whole,
     Part,
     /// Matches the whole value, in any spelling of an observable.
@@ -32,7 +32,7 @@ pub(super) enum TermMatchMode {
 
 impl FilterTerms {
     /// Reads the terms of a field; `None` if there are none.
-    pub(super) fn read(value: &Value, form: TermMatchMode) -> Result<Option<Self>, CriteriaError> {
+    pub(super) fn read(value: &Value, form: MatchMode) -> Result<Option<Self>, CriteriaError> {
         let mut terms = Self::default();
         match value {
             Value::Object(operators) => {
@@ -64,7 +64,7 @@ impl FilterTerms {
         Ok((!is_empty).then_some(terms))
     }
 
-    fn add(&mut self, term: &str, form: TermMatchMode) -> Result<(), CriteriaError> {
+    fn add(&mut self, term: &str, form: MatchMode) -> Result<(), CriteriaError> {
         match term.strip_prefix('!') {
             _ if term.is_empty() => Ok(()),
             Some(term) => self.none.add(term, form),
@@ -138,20 +138,18 @@ struct TermPatterns {
 }
 
 impl TermPatterns {
-    fn one(text: &str, form: TermMatchMode) -> Result<Self, CriteriaError> {
+    fn one(text: &str, form: MatchMode) -> Result<Self, CriteriaError> {
         let mut patterns = Self::default();
         patterns.add(text, form)?;
         Ok(patterns)
     }
 
-    fn add(&mut self, text: &str, form: TermMatchMode) -> Result<(), CriteriaError> {
-        let is_observable = matches!(form, TermMatchMode::Observable | TermMatchMode::ObservableOrPart);
+    fn add(&mut self, text: &str, form: MatchMode) -> Result<(), CriteriaError> {
+        let is_observable = matches!(form, MatchMode::Observable | MatchMode::ObservableOrPart);
         let folded = text.trim().to_lowercase();
         let pattern = || if is_observable { refanged(&folded) } else { folded.clone() };
         match form {
-            TermMatchMode::Part | TermMatchMode::ObservableOrPart => {
-                self.wild.push(pieces(&format!("%{}%", pattern())))
-            }
+            MatchMode::Part | MatchMode::ObservableOrPart => self.wild.push(pieces(&format!("%{}%", pattern()))),
             _ if has_wildcard(&folded, is_observable) => self.wild.push(pieces(&pattern())),
             _ => {}
         }
@@ -174,7 +172,7 @@ impl TermPatterns {
     }
 }
 
-/// Inside a URL, `%20` is an escape.
+/// Whether a term contains the wildcard `%`. In a possible URL, an escape such as `%20` does not count.
 fn has_wildcard(term: &str, may_be_url: bool) -> bool {
     let is_escape =
         |rest: &str| rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
@@ -241,7 +239,7 @@ mod tests {
 
     use super::*;
 
-    fn check(terms: Value, form: TermMatchMode, accepted: &[&str], refused: &[&str]) {
+    fn check(terms: Value, form: MatchMode, accepted: &[&str], refused: &[&str]) {
         let read = FilterTerms::read(&terms, form).unwrap().unwrap();
         for value in accepted {
             assert!(read.accept([*value].into_iter()), "{terms} {value}");
@@ -253,22 +251,22 @@ mod tests {
 
     #[test]
     fn terms_are_read_in_every_form_that_misp_knows() {
-        check(json!("Evil.example"), TermMatchMode::Whole, &["evil.example", "EVIL.example"], &["xevil.example", ""]);
-        check(json!(["a", "b"]), TermMatchMode::Whole, &["a", "b"], &["c"]);
-        check(json!("!a"), TermMatchMode::Whole, &["b", ""], &["a"]);
-        check(json!({"OR": ["a%"], "NOT": ["ab"]}), TermMatchMode::Whole, &["a", "ac"], &["ab", "b"]);
-        check(json!({"AND": ["%x%", "%y%"]}), TermMatchMode::Whole, &["xy", "y x"], &["x", "y"]);
-        check(json!("%.example%a"), TermMatchMode::Whole, &["x.example/a", ".examplea"], &["x.example", "a"]);
-        check(json!("a%%%%b%"), TermMatchMode::Whole, &["ab", "a.b."], &["a", "b"]);
-        check(json!("ransom"), TermMatchMode::Part, &["New Ransomware"], &["rans"]);
-        check(json!(7), TermMatchMode::Whole, &["7"], &["77"]);
-        check(json!("a||b"), TermMatchMode::Whole, &["a", "b", "a||b"], &["c"]);
-        check(json!("a%&&!ab"), TermMatchMode::Whole, &["a", "ac"], &["ab", "b"]);
-        check(json!("2001:DB8:0::7"), TermMatchMode::Observable, &["2001:db8::7"], &["2001:db8::70"]);
-        check(json!("%evil[.]example%"), TermMatchMode::Observable, &["http://evil.example/"], &["evil-example"]);
+        check(json!("Evil.example"), MatchMode::Whole, &["evil.example", "EVIL.example"], &["xevil.example", ""]);
+        check(json!(["a", "b"]), MatchMode::Whole, &["a", "b"], &["c"]);
+        check(json!("!a"), MatchMode::Whole, &["b", ""], &["a"]);
+        check(json!({"OR": ["a%"], "NOT": ["ab"]}), MatchMode::Whole, &["a", "ac"], &["ab", "b"]);
+        check(json!({"AND": ["%x%", "%y%"]}), MatchMode::Whole, &["xy", "y x"], &["x", "y"]);
+        check(json!("%.example%a"), MatchMode::Whole, &["x.example/a", ".examplea"], &["x.example", "a"]);
+        check(json!("a%%%%b%"), MatchMode::Whole, &["ab", "a.b."], &["a", "b"]);
+        check(json!("ransom"), MatchMode::Part, &["New Ransomware"], &["rans"]);
+        check(json!(7), MatchMode::Whole, &["7"], &["77"]);
+        check(json!("a||b"), MatchMode::Whole, &["a", "b", "a||b"], &["c"]);
+        check(json!("a%&&!ab"), MatchMode::Whole, &["a", "ac"], &["ab", "b"]);
+        check(json!("2001:DB8:0::7"), MatchMode::Observable, &["2001:db8::7"], &["2001:db8::70"]);
+        check(json!("%evil[.]example%"), MatchMode::Observable, &["http://evil.example/"], &["evil-example"]);
         check(
             json!("http://x.example/a%20b"),
-            TermMatchMode::Observable,
+            MatchMode::Observable,
             &["http://x.example/a%20b"],
             &["http://x.example/a120b"],
         );
@@ -277,17 +275,17 @@ mod tests {
     #[test]
     fn what_asks_for_nothing_is_no_term() {
         for nothing in [json!(null), json!(""), json!([]), json!({})] {
-            assert!(FilterTerms::read(&nothing, TermMatchMode::Whole).unwrap().is_none(), "{nothing}");
+            assert!(FilterTerms::read(&nothing, MatchMode::Whole).unwrap().is_none(), "{nothing}");
         }
     }
 
     #[test]
     fn terms_are_bounded() {
         let many: Vec<String> = (0..=TERMS_MAX).map(|n| n.to_string()).collect();
-        assert!(FilterTerms::read(&json!(many), TermMatchMode::Whole).is_err());
+        assert!(FilterTerms::read(&json!(many), MatchMode::Whole).is_err());
         let wild: Vec<String> = (0..=WILDCARDS_MAX).map(|n| format!("{n}%")).collect();
-        assert!(FilterTerms::read(&json!(wild), TermMatchMode::Whole).is_err());
-        assert!(FilterTerms::read(&json!({"AND": [["a"]]}), TermMatchMode::Whole).is_err());
-        assert!(FilterTerms::read(&json!({"XOR": ["a"]}), TermMatchMode::Whole).is_err());
+        assert!(FilterTerms::read(&json!(wild), MatchMode::Whole).is_err());
+        assert!(FilterTerms::read(&json!({"AND": [["a"]]}), MatchMode::Whole).is_err());
+        assert!(FilterTerms::read(&json!({"XOR": ["a"]}), MatchMode::Whole).is_err());
     }
 }

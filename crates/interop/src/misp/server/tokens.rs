@@ -36,6 +36,13 @@ impl RawJsonWriter {
         self.text.push(bracket);
     }
 
+    /// Writes an array of values that are already JSON.
+    pub(super) fn array<'v>(&mut self, members: impl IntoIterator<Item = &'v str>) {
+        self.open('[');
+        members.into_iter().for_each(|member| self.value(member));
+        self.close(']');
+    }
+
     pub(super) fn key(&mut self, key: &str) {
         self.separate();
         write_key(key, &mut self.text);

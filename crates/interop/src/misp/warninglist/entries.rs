@@ -29,30 +29,26 @@ impl EntryMatcher {
     /// Indexes the entries. Also returns the number of unusable entries.
     pub(super) fn new(kind: ListKind, list: Vec<String>) -> Result<(Self, usize), WarningListError> {
         let len = list.len();
-        Ok(match kind {
-            ListKind::String => (Self::Whole(list.iter().map(|entry| small(entry)).collect()), 0),
+        let (usable, matcher) = match kind {
+            ListKind::String => (len, Self::Whole(list.iter().map(|entry| small(entry)).collect())),
             ListKind::Substring => {
                 // An empty text is part of every value.
-                let parts: Vec<String> =
-                    list.iter().map(|entry| small(entry)).filter(|entry| !entry.is_empty()).collect();
+                let parts: Vec<_> = list.iter().map(|entry| small(entry)).filter(|entry| !entry.is_empty()).collect();
                 let search = Box::new(AhoCorasick::new(&parts)?);
-                let unusable = len - parts.len();
-                (Self::Part(parts, search), unusable)
+                (parts.len(), Self::Part(parts, search))
             }
-            ListKind::Hostname => (Self::Host(list.iter().map(|entry| host_entry(entry)).collect()), 0),
+            ListKind::Hostname => (len, Self::Host(list.iter().map(|entry| host_entry(entry)).collect())),
             ListKind::Cidr => {
-                let networks: Vec<IpNet> = list.iter().filter_map(|entry| network(entry)).collect();
-                let unusable = len - networks.len();
-                (Self::Network(Networks::new(networks)), unusable)
+                let networks: Vec<IpNet> = list.iter().filter_map(|entry| Observable::read(entry).network()).collect();
+                (networks.len(), Self::Network(Networks::new(networks)))
             }
             ListKind::Regex => {
-                let expressions = list.into_iter().take(EXPRESSIONS_MAX);
-                let usable: Vec<(String, Regex)> =
-                    expressions.filter_map(|entry| expression(&entry).map(|regex| (entry, regex))).collect();
-                let unusable = len - usable.len();
-                (Self::Expression(usable), unusable)
+                let entries = list.into_iter().take(EXPRESSIONS_MAX);
+                let usable: Vec<_> = entries.filter_map(|entry| expression(&entry).map(|it| (entry, it))).collect();
+                (usable.len(), Self::Expression(usable))
             }
-        })
+        };
+        Ok((matcher, len - usable))
     }
 
     pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
@@ -94,14 +90,6 @@ fn small(entry: &str) -> String {
 fn host_entry(entry: &str) -> String {
     let name = entry.trim().trim_matches('.');
     DomainName::read(name).map_or_else(|| name.to_lowercase(), |name| name.to_string())
-}
-
-fn network(entry: &str) -> Option<IpNet> {
-    match Observable::read(entry) {
-        Observable::Address(address) => Some(address.into()),
-        Observable::Network(network) => Some(network),
-        _ => None,
-    }
 }
 
 /// Compiles a PHP-style expression such as `/^abuse\@.*$/i`: a pattern between two delimiters, followed by flags.

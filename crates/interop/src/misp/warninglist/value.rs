@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 
-use crate::observable::{DomainName, Host, Observable};
+use crate::observable::{DomainName, Observable};
 
 /// Longer values are compared as a whole only.
 const SEARCHED_BYTES_MAX: usize = 8 << 10;
@@ -31,14 +31,12 @@ impl ValueForms {
 
     pub(super) fn untyped(value: &str) -> Self {
         let read = Observable::read(value);
-        let (host, network) = match &read {
-            Observable::Address(address) => (None, Some((*address).into())),
-            Observable::Network(network) => (None, Some(*network)),
-            Observable::Domain(name) => (Some(name.clone()), None),
-            Observable::Service(host, _) => parts(Some(host.clone())),
-            Observable::Url(url) => parts(url.host()),
-            _ => (None, None),
+        let machine = match &read {
+            Observable::Service(..) | Observable::Url(_) => read.parts().pop(),
+            other => Some(other.clone()),
         };
+        let network = machine.as_ref().and_then(Observable::network);
+        let host = if let Some(Observable::Domain(name)) = machine { Some(name) } else { None };
         let written = value.trim().to_owned();
         Self { texts: [written.to_lowercase(), read.to_string()], written, host, network }
     }
@@ -52,13 +50,5 @@ impl ValueForms {
     pub(super) fn searchable(&self) -> impl Iterator<Item = &str> {
         let texts = self.texts.iter().chain([&self.written]).map(String::as_str);
         texts.filter(|text| (1..=SEARCHED_BYTES_MAX).contains(&text.len()))
-    }
-}
-
-fn parts(host: Option<Host>) -> (Option<DomainName>, Option<IpNet>) {
-    match host {
-        Some(Host::Domain(name)) => (Some(name), None),
-        Some(Host::Address(address)) => (None, Some(address.into())),
-        None => (None, None),
     }
 }

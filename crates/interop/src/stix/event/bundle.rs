@@ -88,9 +88,6 @@ impl<W: Write> BundleWriter<W> {
     }
 
     /// Closes the bundle, like [`SharedStixObjects::finish`].
-    ///
-    /// # Errors
-    /// Writing fails.
     pub fn finish(mut self, shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
         self.out.write_all(shared.end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
     }

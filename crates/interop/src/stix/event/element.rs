@@ -22,10 +22,6 @@ pub(super) fn text(fields: &Fields, key: &str) -> String {
     }
 }
 
-pub(super) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
-}
-
 /// A STIX id from the element's UUID. Unless that has version 1 to 5, as STIX requires, a derived UUID is used.
 pub(super) fn id_of(type_name: &str, uuid: &ObjectUuid) -> String {
     let own = Uuid::from_bytes(uuid.0);

@@ -25,10 +25,10 @@ use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
 use crate::indicator::RULE_TYPES;
-use crate::misp::server::{Fields, ServedEvent, is_true};
+use crate::misp::server::{Fields, ServedEvent, is_true, members, uuid_of};
 use crate::observable::plain_value;
 use bundle::identity;
-use element::{derived, id_of, moment, object, ordinary_tags, text, time, uuid_of};
+use element::{derived, id_of, moment, object, ordinary_tags, text, time};
 use observed::CyberObservable;
 
 use references::References;
@@ -65,10 +65,7 @@ impl EventConverter {
     /// Converts the attributes and objects of the next portion.
     pub fn add(&mut self, portion: &ServedEvent) -> Vec<Value> {
         let mut writer = StixObjectWriter::new(portion);
-        portion
-            .attributes()
-            .filter(|(object, _)| object.is_none())
-            .for_each(|(_, attribute)| writer.attribute(attribute));
+        members(portion.fields(), "Attribute").for_each(|attribute| writer.attribute(attribute));
         portion.objects().for_each(|object| writer.object(object));
         writer.look_for_losses(portion.fields());
         let own = writer.definitions_of(portion.marking());
@@ -168,8 +165,7 @@ impl<'e> StixObjectWriter<'e> {
 
     fn object(&mut self, element: &Fields) {
         let inside = self.objects.len();
-        let attributes = element.get("Attribute").and_then(Value::as_array).into_iter().flatten();
-        attributes.filter_map(Value::as_object).for_each(|attribute| self.attribute(attribute));
+        members(element, "Attribute").for_each(|attribute| self.attribute(attribute));
         let facts = ["name", "meta-category"];
         let mut grouping = self.described("grouping", element, self.event.marking_of(element), &facts);
         grouping.insert("name".into(), text(element, "name").into());

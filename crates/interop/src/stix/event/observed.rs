@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde_json::Value;
 
+use self::ObservableProperty::{Hash, Own, Path};
 use super::element::object;
 use crate::misp::server::Fields;
 use crate::observable::{Digest, Observable, of_value};
@@ -16,7 +17,6 @@ pub(super) struct CyberObservable {
     properties: Vec<(ObservableProperty, Value)>,
 }
 
-/// A property of an observable object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ObservableProperty {
     /// A direct property.
@@ -56,13 +56,11 @@ impl CyberObservable {
         if value.contains(char::is_control) {
             return None;
         }
-        let one = |type_name, property, value: &str| {
-            Some(Self::of(type_name, [(ObservableProperty::Own(property), value.into())]))
-        };
+        let one = |type_name, property, value: &str| Some(Self::of(type_name, [(Own(property), value.into())]));
         match type_name {
             "AS" => of_value(type_name, value).into_iter().find_map(|observable| match observable {
                 Observable::AutonomousSystem(number) => {
-                    Some(Self::of("autonomous-system", [(ObservableProperty::Own("number"), number.into())]))
+                    Some(Self::of("autonomous-system", [(Own("number"), number.into())]))
                 }
                 _ => None,
             }),
@@ -77,17 +75,14 @@ impl CyberObservable {
                 else {
                     return None;
                 };
-                let resolves = (ObservableProperty::Path("resolves_to_refs[*].value"), address.to_string().into());
-                Some(Self::of("domain-name", [(ObservableProperty::Own("value"), domain.to_string().into()), resolves]))
+                let resolves = (Path("resolves_to_refs[*].value"), address.to_string().into());
+                Some(Self::of("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
             }
             "filename|md5" | "filename|sha1" | "filename|sha256" | "filename|sha512" | "malware-sample" => {
                 let (name, digest) = value.rsplit_once('|')?;
                 let digest = Digest::read(digest)?;
-                let hash = ObservableProperty::Hash(algorithm(&digest)?);
-                Some(Self::of(
-                    "file",
-                    [(ObservableProperty::Own("name"), name.into()), (hash, digest.to_string().into())],
-                ))
+                let hash = Hash(algorithm(&digest)?);
+                Some(Self::of("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
             }
             _ if PLAIN.contains(&type_name) => Self::plain(Observable::read(value), type_name.starts_with("ip-src")),
             _ => None,
@@ -96,7 +91,7 @@ impl CyberObservable {
 
     fn plain(observable: Observable, is_source: bool) -> Option<Self> {
         let one = |type_name, property, value: String| Some(Self::of(type_name, [(property, value.into())]));
-        let value = ObservableProperty::Own("value");
+        let value = Own("value");
         match observable {
             Observable::Address(IpAddr::V4(address)) => one("ipv4-addr", value, address.to_string()),
             Observable::Address(IpAddr::V6(address)) => one("ipv6-addr", value, address.to_string()),
@@ -105,17 +100,12 @@ impl CyberObservable {
             Observable::Domain(name) => one("domain-name", value, name.to_string()),
             Observable::Url(url) => one("url", value, url.to_string()),
             Observable::Mailbox(mailbox) => one("email-addr", value, mailbox.to_string()),
-            Observable::Digest(digest) => {
-                one("file", ObservableProperty::Hash(algorithm(&digest)?), digest.to_string())
-            }
-            Observable::FuzzyHash(hash) => one("file", ObservableProperty::Hash("SSDEEP"), hash),
+            Observable::Digest(digest) => one("file", Hash(algorithm(&digest)?), digest.to_string()),
+            Observable::FuzzyHash(hash) => one("file", Hash("SSDEEP"), hash),
             Observable::Service(host, port) => {
                 let (end, end_port) =
                     if is_source { ("src_ref.value", "src_port") } else { ("dst_ref.value", "dst_port") };
-                let properties = [
-                    (ObservableProperty::Path(end), host.to_string().into()),
-                    (ObservableProperty::Path(end_port), port.into()),
-                ];
+                let properties = [(Path(end), host.to_string().into()), (Path(end_port), port.into())];
                 Some(Self::of("network-traffic", properties))
             }
             _ => None,
@@ -130,8 +120,8 @@ impl CyberObservable {
     pub(super) fn pattern(&self) -> String {
         let comparison = |(property, value): &(ObservableProperty, Value)| {
             let path = match property {
-                ObservableProperty::Own(name) | ObservableProperty::Path(name) => (*name).to_owned(),
-                ObservableProperty::Hash(algorithm) => format!("hashes.'{algorithm}'"),
+                Own(name) | Path(name) => (*name).to_owned(),
+                Hash(algorithm) => format!("hashes.'{algorithm}'"),
             };
             format!("{}:{path} = {}", self.type_name, literal(value))
         };
@@ -143,11 +133,9 @@ impl CyberObservable {
         let mut fields = object([("type", self.type_name.into())]);
         for (property, value) in self.properties {
             match property {
-                ObservableProperty::Own(name) => fields.insert(name.into(), value),
-                ObservableProperty::Hash(algorithm) => {
-                    fields.insert("hashes".into(), object([(algorithm, value)]).into())
-                }
-                ObservableProperty::Path(_) => return None,
+                Own(name) => fields.insert(name.into(), value),
+                Hash(algorithm) => fields.insert("hashes".into(), object([(algorithm, value)]).into()),
+                Path(_) => return None,
             };
         }
         Some(fields)

@@ -13,15 +13,19 @@ pub enum IndexedMarkingClass {
     Open,
 }
 
+/// Whether another object or a review may still relax a marking.
+pub(super) fn is_open(marking: &Marking) -> bool {
+    marking.tlp_is_default || marking.held.is_some() || marking.identifier_role == Some(IdentifierRole::Unknown)
+}
+
 impl IndexedMarkingClass {
     /// The class of a marking.
     pub fn of(marking: &Marking) -> Self {
-        let role = marking.identifier_role;
-        if marking.tlp_is_default || marking.held.is_some() || role == Some(IdentifierRole::Unknown) {
+        if is_open(marking) {
             return Self::Open;
         }
         let pap = marking.pap.min(Pap::Amber);
-        let identifier_role = role.min(Some(IdentifierRole::Attacker));
+        let identifier_role = marking.identifier_role.min(Some(IdentifierRole::Attacker));
         let is_plain = **marking == HandlingRules { pap, identifier_role, ..HandlingRules::new(marking.tlp) };
         if is_plain { Self::Plain(marking.tlp) } else { Self::Limited }
     }

@@ -8,11 +8,12 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
+use super::class::is_open;
 use super::node::{digest_of, is_value, json_of, stated};
 use super::scope::{IgnoredParts, InheritanceScope};
-use super::{Graph, IndexedMarkingClass, Link, Node};
+use super::{Graph, Link, Node};
 use crate::fields::text;
-use crate::format::{ParseError, ParsedObject, Warning};
+use crate::format::{ParseError, ParsedObject, Warning, new_unit};
 use crate::stix::definition::id_of_colour;
 use crate::stix::document::header_of;
 use crate::stix::lattice::{restriction, strictest};
@@ -25,7 +26,7 @@ use crate::stix::{StixFormat, StoredDependencies, StoredObject, references, skip
 pub enum StoredObjectTrust {
     /// Its owner may change the document, so it is treated like one of the document's objects.
     Trusted,
-    /// It has another owner. It can only restrict, and its values are not compared with the document's.
+    /// The object has a different owner than the document. It can only restrict, and is not checked for repeated values.
     Foreign,
     /// It is from the stored version of the document being re-marked. Its restrictions are kept, as their cause may have been
     /// erased.
@@ -51,15 +52,8 @@ impl<'g> MarkingContext<'g> {
     /// An empty context for a document that was parsed by itself.
     pub fn new(own: &'g Graph) -> Self {
         let (seen, parts, corrected) = Default::default();
-        Self {
-            own,
-            stored: StoredDependencies::default(),
-            scope: InheritanceScope::new(own),
-            seen,
-            restricted: Vec::new(),
-            parts,
-            corrected,
-        }
+        let scope = InheritanceScope::new(own);
+        Self { own, stored: StoredDependencies::default(), scope, seen, restricted: Vec::new(), parts, corrected }
     }
 
     /// Adds a reviewer's answer about a marking definition.
@@ -113,17 +107,13 @@ impl<'g> MarkingContext<'g> {
 
     fn add_without(&mut self, node: &Node, units: &Units, standing: StoredObjectTrust, ignored: IgnoredParts) {
         let own = self.own;
-        let class = IndexedMarkingClass::of(&node.marking);
+        let is_settled = !is_open(&node.marking);
+        let is_foreign = standing == StoredObjectTrust::Foreign;
         let earlier = || own.versions(&node.uuid).filter(|version| version.modified <= node.modified);
         let is_version = own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && earlier().next().is_none();
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
-        if is_version
-            && !is_superseded
-            && !node.is_definition()
-            && standing != StoredObjectTrust::Foreign
-            && !ignored.marking
-        {
+        if is_version && !is_superseded && !node.is_definition() && !is_foreign && !ignored.marking {
             self.add_parts(node, units_of_node(), standing);
         }
         let counts = match standing {
@@ -136,7 +126,7 @@ impl<'g> MarkingContext<'g> {
                 // If a document has identical copies, only the last has value units.
                 self.corrected.remove(&node.digest);
                 self.corrected.extend((node.is_indicator() && !node.has_values).then_some(node.digest));
-                node.restricts_others() && class != IndexedMarkingClass::Open
+                node.restricts_others() && is_settled
             }
         };
         // A pending review propagates only to dependents. Otherwise two objects would hold each other forever.
@@ -144,9 +134,8 @@ impl<'g> MarkingContext<'g> {
             true => earlier().any(|version| version.modified < node.modified),
             false => own.namers.contains_key(&node.uuid),
         };
-        let floor = Some(node.marking.clone()).filter(|_| {
-            !ignored.marking && !node.is_definition() && (class != IndexedMarkingClass::Open || is_upstream)
-        });
+        let has_floor = !ignored.marking && !node.is_definition() && (is_settled || is_upstream);
+        let floor = has_floor.then(|| node.marking.clone());
         if !counts || !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
             return;
         }
@@ -154,13 +143,9 @@ impl<'g> MarkingContext<'g> {
             let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
             self.restricted.extend(units_of_node().filter(has_values));
         }
+        let has_publisher_label = node.has_publisher_label;
         match json_of(units_of_node().map(|unit| without_references(unit, &ignored.references))) {
-            Some(json) => self.stored.objects.push(StoredObject {
-                json,
-                floor,
-                has_publisher_label: node.has_publisher_label,
-                is_foreign: standing == StoredObjectTrust::Foreign,
-            }),
+            Some(json) => self.stored.objects.push(StoredObject { json, floor, has_publisher_label, is_foreign }),
             None => self.add_outline(node),
         }
     }
@@ -183,12 +168,7 @@ impl<'g> MarkingContext<'g> {
 
     fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: StoredObjectTrust) {
         let counts = |unit: &Unit| standing == StoredObjectTrust::Previous || unit.type_name != REFERENCE;
-        for unit in units
-            .filter(|unit| {
-                unit.marking != node.marking && IndexedMarkingClass::of(&unit.marking) != IndexedMarkingClass::Open
-            })
-            .filter(counts)
-        {
+        for unit in units.filter(|unit| unit.marking != node.marking && !is_open(&unit.marking)).filter(counts) {
             for field in stated(&unit) {
                 let known = self.parts.entry((node.uuid, digest_of(field))).or_insert_with(|| unit.marking.clone());
                 *known = strictest(known, &unit.marking);
@@ -226,9 +206,6 @@ impl<'g> MarkingContext<'g> {
     }
 
     /// Runs `examine` on the document plus the related restricted objects, so that it detects repeats of their values.
-    ///
-    /// # Errors
-    /// Any error from `examine`.
     pub fn examine<E>(
         &self,
         parsed: &mut ParsedObject,
@@ -238,13 +215,8 @@ impl<'g> MarkingContext<'g> {
             return examine(parsed);
         }
         // Detectors split units, so only a marker shows where the document ends. No document has a second container.
-        let marker = Unit {
-            kind: UnitKind::Container,
-            type_name: "context".to_owned(),
-            uuid: None,
-            marking: parsed.object.marking.clone(),
-            attributes: vec![Attribute { path: vec![PathStep::Key("type".into())], value: "null".to_owned() }],
-        };
+        let mut marker = new_unit(UnitKind::Container, "context", &parsed.object.marking);
+        marker.attributes.push(Attribute { path: vec![PathStep::Key("type".into())], value: "null".to_owned() });
         parsed.object.units.extend([marker].into_iter().chain(self.restricted.iter().cloned()));
         examine(parsed)?;
         let units = take(&mut parsed.object.units).into_iter().enumerate();
@@ -279,7 +251,7 @@ impl<'g> MarkingContext<'g> {
                 unit.marking = floors.fold(unit.marking.clone(), |all, floor| strictest(&all, floor));
             });
         }
-        // Without a restriction or an object outside the document, its units suffice.
+        // Fast path: without restrictions, stored objects or skipped objects, the document need not be parsed again.
         if self.stored.objects.is_empty()
             && parsed.object.units.markings().all(|marking| restriction(marking).is_none())
             && header_of(document).is_none_or(|header| header.get(skipped::MEMBER).is_none())

@@ -9,7 +9,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 
-use super::class::IndexedMarkingClass;
+use super::class::{IndexedMarkingClass, is_open};
 use super::{Graph, Node};
 use crate::stix::lattice::{restriction, with, with_fixed_deadline};
 
@@ -193,7 +193,6 @@ impl Node {
 
     /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.
     pub fn may_change(&self, other: &Self) -> bool {
-        let is_open = |marking: &Marking| IndexedMarkingClass::of(marking) == IndexedMarkingClass::Open;
         let differs =
             |own: &Marking, theirs: &Marking| !theirs.at_least_as_strict_as(own) || (is_open(theirs) && !is_open(own));
         if self.is_definition() {

@@ -173,10 +173,7 @@ pub fn compare(before: &Units, after: &Units) -> MarkingChange {
     let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
         Some(new) if new == old => MarkingChange::None,
         // An explicit label that replaces a default or a pending review counts as a relaxation.
-        Some(new)
-            if old.at_least_as_strict_as(new)
-                || IndexedMarkingClass::of(old) == IndexedMarkingClass::Open && new.tlp <= old.tlp =>
-        {
+        Some(new) if old.at_least_as_strict_as(new) || class::is_open(old) && new.tlp <= old.tlp => {
             MarkingChange::Wider
         }
         _ => MarkingChange::Stricter,

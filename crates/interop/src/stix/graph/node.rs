@@ -11,6 +11,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
 use super::IndexedMarkingClass;
+use super::class::is_open;
 use crate::fields::text;
 use crate::json::{self, is_derived, keys};
 use crate::stix::definition::id_of_colour;
@@ -43,7 +44,7 @@ pub struct Node {
     pub uuid: ObjectUuid,
     /// The marking definitions that it refers to, except well-known ones.
     pub definitions: BTreeSet<ObjectUuid>,
-    /// Empty if a redacted copy lacks it.
+    /// The STIX id; empty if a redacted copy lacks it.
     pub(super) id: String,
     /// The marking of the object as a whole.
     pub(super) marking: Marking,
@@ -64,7 +65,7 @@ pub struct Node {
     /// The TLP of its last marking reference, if that has the form of a publisher's label.
     pub(super) last_colour: Option<Tlp>,
     pub(super) has_publisher_label: bool,
-    /// Read on demand.
+    /// The marking in the object's own JSON, parsed on first use.
     pub(super) statement: OnceLock<ExplicitMarking>,
     /// Whether it is a sector, a country or a region.
     is_category: bool,
@@ -230,7 +231,7 @@ impl Node {
 
     /// Whether its marking depends on the objects that name it.
     pub(super) fn follows_others(&self) -> bool {
-        !self.states_colour() || IndexedMarkingClass::of(&self.marking) == IndexedMarkingClass::Open
+        !self.states_colour() || is_open(&self.marking)
     }
 
     /// Whether it is explicitly restricted, rather than just unlabelled.
@@ -285,9 +286,8 @@ pub(super) fn is_value(unit: &Unit) -> bool {
 }
 
 fn field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    unit.attributes
-        .iter()
-        .find(|field| matches!(field.path.as_slice(), [_, _, PathStep::Key(last)] if last == key && !is_derived(field)))
+    let has_key = |field: &Attribute| matches!(field.path.as_slice(), [_, _, PathStep::Key(last)] if last == key);
+    unit.attributes.iter().find(|field| has_key(field) && !is_derived(field))
 }
 
 fn property<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {

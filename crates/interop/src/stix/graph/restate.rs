@@ -38,9 +38,6 @@ pub fn documents(native: &[u8]) -> Result<Vec<&[u8]>, ParseError> {
 }
 
 /// The identity of each document of a normalised sequence.
-///
-/// # Errors
-/// Not STIX.
 pub fn identities(native: &[u8]) -> Result<Vec<BundleIdentity>, ParseError> {
     let mut all = Vec::new();
     for value in json::parse_sequence(native)? {
@@ -54,9 +51,6 @@ pub fn identities(native: &[u8]) -> Result<Vec<BundleIdentity>, ParseError> {
 }
 
 /// Replaces the UUIDs of the documents in a normalised sequence.
-///
-/// # Errors
-/// Not STIX.
 pub fn renamed(native: &[u8], uuids: &[ObjectUuid]) -> Result<Vec<u8>, ParseError> {
     let mut out = Vec::with_capacity(native.len());
     for (value, uuid) in json::parse_sequence(native)?.zip(uuids) {
@@ -111,9 +105,6 @@ fn next_version(
 }
 
 /// Removes inherited TLP markings from a rebuilt document. Rebuilding writes them out, which would make them explicit.
-///
-/// # Errors
-/// Not STIX.
 pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool) -> Result<Vec<u8>, ParseError> {
     let value = json::parse_large(document)?;
     let edit = |_, object: &json::Value<'_>| {
@@ -136,9 +127,6 @@ pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
 }
 
 /// Flags a [`restated`] document as tightening only, so that no marking of the stored version is relaxed.
-///
-/// # Errors
-/// Not STIX.
 pub fn as_tightening(document: &[u8]) -> Result<Vec<u8>, ParseError> {
     with_header(document, |header| {
         header.other.extend(header.version.map(|version| (TIGHTENING.to_owned(), version.to_string())));
@@ -164,9 +152,6 @@ pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> 
 }
 
 /// A normalised document with another version. If it `is_restated`, it keeps the restrictions of the stored one, as with [`restated`].
-///
-/// # Errors
-/// Not STIX.
 pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) -> Result<Vec<u8>, ParseError> {
     with_header(document, |header| {
         header.version = Some(version.0);

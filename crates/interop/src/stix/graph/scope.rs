@@ -7,6 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
+use super::class::is_open;
 use super::node::ExplicitMarking;
 use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
 
@@ -102,7 +103,6 @@ pub(super) struct InheritanceScope<'g> {
     pub(super) is_reassessing: bool,
 }
 
-/// The parts of a stored object to ignore.
 #[derive(Default)]
 pub(super) struct IgnoredParts {
     /// Ignore its stored marking. The marking in its text still applies.
@@ -133,7 +133,7 @@ impl<'g> InheritanceScope<'g> {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
             own.is_none_or(|own| node.is_report() && (own.is_knowledge() || node.creator == Some(link.id)))
-                && IndexedMarkingClass::of(&node.marking) != IndexedMarkingClass::Open
+                && !is_open(&node.marking)
                 && node.marking.groups.is_none()
         };
         let rank = |marking: &Marking| (marking.tlp, IndexedMarkingClass::of(marking));
@@ -150,7 +150,7 @@ impl<'g> InheritanceScope<'g> {
             return None;
         }
         if self.own.versions.contains_key(&node.uuid) {
-            // A relationship is as strict as the copies of its ends, whatever it states.
+            // A stored relationship may be strict only because of its source or target, so it is treated like a reusable object.
             let is_independent = (graph.is_reusable(node) || node.type_name() == "relationship")
                 && self.own.independent_ids().contains(&node.uuid);
             let marking = (is_independent
@@ -166,26 +166,22 @@ impl<'g> InheritanceScope<'g> {
         (is_related || references.is_empty()).then_some(IgnoredParts { marking: false, references })
     }
 
-    /// Whether a stored copy's marking is only inherited, and the document has a better source for it.
+    /// Whether to ignore a stored copy: it only inherited its marking, and this or another document marks the object itself.
     pub(super) fn ignores_copy(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
         let roles = self.own.roles();
         let id = &node.uuid;
         let has_other_source = if self.own.versions.contains_key(id) {
             let has_only_label = node.has_publisher_label && node.last_colour == Some(node.marking.tlp);
+            let label_suffices = has_only_label || self.is_reassessing;
             roles.independent.contains(id)
-                || self
-                    .own
-                    .versions(id)
-                    .all(|own| own.states_colour() || ((has_only_label || self.is_reassessing) && own.is_labelled()))
+                || self.own.versions(id).all(|own| own.states_colour() || (label_suffices && own.is_labelled()))
         } else if self.own.namers.contains_key(id) {
             let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
+            let mut namers = self.own.at(self.own.namers.get(id));
             // Without its report, the copy would look unlabelled and hold back the objects that refer to it.
             let adds_nothing = !node.class().is_restricted()
                 && node.names.keys().all(|named| !self.own.versions.contains_key(named))
-                && self
-                    .own
-                    .at(self.own.namers.get(id))
-                    .all(|namer| namer.marking.at_least_as_strict_as(&node.strictest));
+                && namers.all(|namer| namer.marking.at_least_as_strict_as(&node.strictest));
             adds_nothing
                 || (is_listed && !roles.discussed.contains(id))
                 || (roles.creators.contains(id) && graph.roles().creators.contains(id))

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit};
+use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
 use super::node::{ExplicitMarking, json_of};
 use super::{Graph, Node};
-use crate::format::{ParsedObject, Warning};
+use crate::format::{ParsedObject, Warning, new_object};
 use crate::labelling::StatedHandling;
 use crate::stix::document::{ObjectEditor, strings};
 use crate::stix::meanings::MarkingDefinitions;
@@ -80,20 +80,12 @@ impl Graph {
     }
 }
 
-/// Whether signs of restriction would tighten the units of an object if it had this TLP.
+/// Whether an object's text has a restriction, such as "do not share", that is stricter than `tlp`.
 fn has_sign(container: Unit, units: Vec<Unit>, tlp: Tlp) -> Option<bool> {
     let marking = Marking::new(tlp);
     let units = std::iter::once(Unit { attributes: Vec::new(), ..container }).chain(units);
-    let object = CtiObject {
-        uuid: ObjectUuid([0; 16]),
-        version: ObjectVersion(0),
-        media_type: STIX_MEDIA_TYPE.to_owned(),
-        kind: ObjectKind::Intelligence,
-        source: None,
-        units: units.map(|unit| Unit { marking: marking.clone(), ..unit }).collect(),
-        marking,
-        native_digest: [0; 32],
-    };
+    let units = units.map(|unit| Unit { marking: marking.clone(), ..unit }).collect();
+    let object = new_object(STIX_MEDIA_TYPE, ObjectUuid([0; 16]), ObjectVersion(0), marking, units, &[]);
     let mut parsed = ParsedObject { object, warnings: Vec::new() };
     signs::restrict(&StixFormat, &mut parsed, &BTreeMap::new()).ok()?;
     Some(parsed.warnings.iter().any(|warning| matches!(warning, Warning::Sign { .. })))

@@ -218,9 +218,6 @@ fn require(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
 }
 
 fn own_uuid(fields: &Fields, spare: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
-    if plain(fields.get("uuid")).is_empty() {
-        Ok(spare)
-    } else {
-        uuid_of(fields).ok_or(AnnotationError::Missing("uuid"))
-    }
+    let uuid = if plain(fields.get("uuid")).is_empty() { Some(spare) } else { uuid_of(fields) };
+    uuid.ok_or(AnnotationError::Missing("uuid"))
 }

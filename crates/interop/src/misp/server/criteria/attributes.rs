@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::parameters::{FlagFilter, TimeFilter, is_on, terms};
 use super::{RestSearchScope, accept, text};
 use crate::misp::server::conform::ORIGINAL;
-use crate::misp::server::terms::{CriteriaError, FilterTerms, TermMatchMode};
-use crate::misp::server::{Fields, is_true, members};
+use crate::misp::server::terms::{CriteriaError, FilterTerms, MatchMode};
+use crate::misp::server::{Fields, is_true, tag_names};
 use crate::observable::{spellings, split_composite};
 
 /// Aliases of the parameter that searches all text fields.
@@ -46,23 +46,18 @@ impl AttributeCriteria {
     pub(super) fn read(
         asked: &Fields,
         scope: RestSearchScope,
-        values: TermMatchMode,
+        values: MatchMode,
         now: u64,
     ) -> Result<Self, CriteriaError> {
-        let whole = |name: &str| terms(asked, &[name], TermMatchMode::Whole);
+        let whole = |name: &str| terms(asked, &[name], MatchMode::Whole);
         let span = |name: &str| TimeFilter::read(asked, &[name], now);
         let mut value = terms(asked, &["value", "attribute"], values)?;
         // Together with `value`, `searchall` is a flag that extends the search to all text fields.
-        let anywhere = match asked.get("searchall") {
-            flag if is_true(flag) && value.take().is_some() => {
-                terms(asked, &["value", "attribute"], TermMatchMode::ObservableOrPart)?
-            }
-            _ => {
-                let names: Vec<&str> =
-                    ANYWHERE.into_iter().filter(|name| asked.get(*name).is_some_and(is_on)).collect();
-                terms(asked, &names, TermMatchMode::ObservableOrPart)?
-            }
+        let names: Vec<&str> = match is_true(asked.get("searchall")) && value.take().is_some() {
+            true => vec!["value", "attribute"],
+            false => ANYWHERE.into_iter().filter(|name| asked.get(*name).is_some_and(is_on)).collect(),
         };
+        let anywhere = terms(asked, &names, MatchMode::ObservableOrPart)?;
         Ok(Self {
             scope,
             uuid: whole("uuid")?,
@@ -77,7 +72,7 @@ impl AttributeCriteria {
             template_version: whole("object_template_version")?,
             to_ids: FlagFilter::read(asked, "to_ids")?,
             deleted: FlagFilter::read(asked, "deleted")?.unwrap_or(FlagFilter::Off),
-            tags: terms(asked, &["tags", "tag"], TermMatchMode::Whole)?,
+            tags: terms(asked, &["tags", "tag"], MatchMode::Whole)?,
             blocked_tags: whole("blockedAttributeTags")?,
             anywhere,
             timestamp: span("attribute_timestamp")?,
@@ -115,10 +110,7 @@ impl AttributeCriteria {
             && accept(&self.comment, [own("comment")])
             && accept(&self.object_name, [of_object("name")])
             && accept(&self.template, [of_object("template_uuid")])
-            && self
-                .template_version
-                .as_ref()
-                .is_none_or(|terms| terms.accept([version().trim_matches('"')].into_iter()))
+            && (self.template_version.is_none() || accept(&self.template_version, [version().trim_matches('"')]))
             && self.timestamp.holds_field(attribute, "timestamp")
             && self.own_timestamp.holds_field(subject, "timestamp")
             && self.first_seen.holds_field(subject, "first_seen")
@@ -154,8 +146,4 @@ impl AttributeCriteria {
         let parts = split_composite(type_name, value).unwrap_or([(type_name, value), ("", "")]);
         accept(&self.value, (type_name, value)) && self.parts.iter().zip(parts).all(|(terms, part)| accept(terms, part))
     }
-}
-
-pub(super) fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
-    members(element, "Tag").filter_map(|tag| tag.get("name")?.as_str())
 }

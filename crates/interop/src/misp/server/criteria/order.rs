@@ -42,12 +42,12 @@ struct SortField {
     is_descending: bool,
 }
 
-/// The place of a result in an [`ResultOrder`]: smaller keys come first.
+/// The position of a result in a [`ResultOrder`]: smaller keys come first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SortKey(Vec<DirectedSortValue>);
+pub struct SortKey(Vec<DirectedValue>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum DirectedSortValue {
+enum DirectedValue {
     Ascending(SortValue),
     Descending(Reverse<SortValue>),
 }
@@ -105,12 +105,8 @@ impl ResultOrder {
 }
 
 impl SortField {
-    fn directed(&self, scalar: SortValue) -> DirectedSortValue {
-        if self.is_descending {
-            DirectedSortValue::Descending(Reverse(scalar))
-        } else {
-            DirectedSortValue::Ascending(scalar)
-        }
+    fn directed(&self, scalar: SortValue) -> DirectedValue {
+        if self.is_descending { DirectedValue::Descending(Reverse(scalar)) } else { DirectedValue::Ascending(scalar) }
     }
 
     fn read(text: &str, scope: RestSearchScope) -> Option<Self> {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Page;
-use crate::misp::server::terms::{CriteriaError, FilterTerms, TermMatchMode};
+use crate::misp::server::terms::{CriteriaError, FilterTerms, MatchMode};
 use crate::misp::server::{Fields, moment};
 
 const FILTERS: [&str; 50] = [
@@ -80,9 +80,6 @@ pub(super) const UNSUPPORTED: [&str; 16] = [
 ];
 
 /// Refuses every parameter that is switched on and is neither a filter of [`super::SearchCriteria`] nor one of `options`.
-///
-/// # Errors
-/// The first such parameter.
 pub fn refuse_unknown(asked: &Fields, options: &[&str]) -> Result<(), CriteriaError> {
     refuse_others(asked, |name| FILTERS.contains(&name) || options.contains(&name))
 }
@@ -201,7 +198,7 @@ impl TimeFilter {
 }
 
 /// The terms of a field that has several names.
-pub(super) fn terms(asked: &Fields, names: &[&str], form: TermMatchMode) -> Result<Option<FilterTerms>, CriteriaError> {
+pub(super) fn terms(asked: &Fields, names: &[&str], form: MatchMode) -> Result<Option<FilterTerms>, CriteriaError> {
     // MISP treats `false` as "no filter".
     let mut values = names.iter().filter_map(|name| given(asked, &[name])).filter(|(_, value)| **value != false);
     match (values.next(), values.next()) {
@@ -227,12 +224,7 @@ fn list(value: &Value) -> Vec<Value> {
 }
 
 fn is_nothing(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        _ => false,
-    }
+    value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty)
 }
 
 /// Whether a parameter that is off by default is on.

@@ -153,7 +153,7 @@ fn value(term: &str) -> Option<Vec<IndexFeature>> {
 }
 
 fn tag(term: &str) -> Option<Vec<IndexFeature>> {
-    // Excludes stricter levels, which are also served for restrictions that MISP cannot express.
+    // AMBER+STRICT and RED cannot use the index: they are also served in place of restrictions that MISP cannot express.
     if let Some(tlp) =
         [Tlp::Clear, Tlp::Green, Tlp::Amber].into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(term))
     {

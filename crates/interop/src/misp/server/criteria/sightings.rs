@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::parameters::{TimeFilter, given, page, refuse_others, terms};
-use super::{FilterTerms, Page, TermMatchMode, accept, is_true};
+use super::{FilterTerms, MatchMode, Page, accept, is_true};
 use crate::misp::server::event_name::EventName;
 use crate::misp::server::terms::CriteriaError;
 use crate::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
@@ -50,15 +50,9 @@ pub struct SightingCriteria {
 
 impl SightingCriteria {
     /// Reads the search parameters. Time spans are relative to `now`.
-    ///
-    /// # Errors
-    /// A field that cannot be read.
     pub fn read(asked: &Fields, now: u64) -> Result<Self, CriteriaError> {
         let names = |value: &Value| -> Result<Vec<EventName>, CriteriaError> {
-            let values = match value {
-                Value::Array(values) => values.iter().collect(),
-                one => vec![one],
-            };
+            let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
             if values.len() > SUBJECTS_MAX {
                 return Err(CriteriaError::TooMany);
             }
@@ -67,7 +61,7 @@ impl SightingCriteria {
                 Value::String(text) => EventName::parse(text),
                 _ => None,
             };
-            values.into_iter().map(|value| name(value).ok_or(CriteriaError::Number("id"))).collect()
+            values.iter().map(|value| name(value).ok_or(CriteriaError::Number("id"))).collect()
         };
         let from = TimeFilter::read(asked, &["from", "last"], now)?;
         let to = TimeFilter::read(asked, &["to"], now)?;
@@ -77,17 +71,14 @@ impl SightingCriteria {
             with_attribute: is_true(asked.get("includeAttribute")),
             with_event: is_true(asked.get("includeEvent")),
             page: page(asked)?,
-            organisation: terms(asked, &["org_id"], TermMatchMode::Whole)?,
-            kind: terms(asked, &["type"], TermMatchMode::Whole)?,
-            source: terms(asked, &["source"], TermMatchMode::Whole)?,
+            organisation: terms(asked, &["org_id"], MatchMode::Whole)?,
+            kind: terms(asked, &["type"], MatchMode::Whole)?,
+            source: terms(asked, &["source"], MatchMode::Whole)?,
             seen: TimeFilter { from: Some(beginning), to: to.from.or(from.to) },
         })
     }
 
     /// Refuses the parameters of `sightings/restSearch` that this server would not honour.
-    ///
-    /// # Errors
-    /// The first such parameter.
     pub fn refuse_unknown(asked: &Fields) -> Result<(), CriteriaError> {
         if given(asked, &["returnFormat"]).is_some_and(|(_, format)| format != "json") {
             return Err(CriteriaError::Invalid("returnFormat", "json"));

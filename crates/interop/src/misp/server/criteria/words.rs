@@ -14,7 +14,7 @@ impl SearchCriteria {
     /// Sets of phrases: every result has one out of each among its [passages](crate::passage::passages) or its local tags.
     pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
         let of_title = self.event.title.iter().flat_map(|terms| terms.required_parts());
-        // Deleted attributes have no passages, and neither have values without a space.
+        // The word index omits deleted attributes and values without a space, so it cannot narrow searches for those.
         let anywhere = self.attribute.anywhere.iter().filter(|_| self.attribute.deleted == FlagFilter::Off);
         let anywhere = anywhere.flat_map(|terms| terms.required_parts());
         let is_plain = |part: &&str| part.chars().all(|c| c.is_alphanumeric() || c == ' ');

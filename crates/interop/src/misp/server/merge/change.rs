@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 
 use crate::json::Value;
-use crate::misp::labels::tag_name;
-use crate::misp::server::{Fields, members};
-use crate::misp::units::is_true;
+use crate::misp::labels::{is_true, tag_name};
+use crate::misp::server::{Fields, tag_names};
 
 /// The fields that a client may change. All others are set by the server or merged as lists.
 const CHANGEABLE: [&str; 24] = [
@@ -49,13 +48,8 @@ pub(super) struct SenderView<'s> {
 
 /// Whether a submitted field replaces the stored value.
 pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: SenderView<'_>) -> bool {
-    match shown {
-        _ if FIXED.contains(&key) => false,
-        SenderView { is_to_server: true, .. } => true,
-        SenderView { fields, .. } => {
-            CHANGEABLE.contains(&key) && !fields.get(key).is_some_and(|shown| is_same(sent, shown))
-        }
-    }
+    let is_edited = || CHANGEABLE.contains(&key) && !shown.fields.get(key).is_some_and(|shown| is_same(sent, shown));
+    !FIXED.contains(&key) && (shown.is_to_server || is_edited())
 }
 
 /// Whether a value equals the served one, ignoring how clients encode numbers and flags.
@@ -78,10 +72,7 @@ pub(super) fn changed_tags<'t>(key: &str, old: &'t [Value<'_>], sent: &'t [Value
     let is_kept = |tag: &&Value<'_>| tag_name(tag).is_none_or(|name| !gone.contains(&name));
     let mut known: BTreeSet<String> = old.iter().filter_map(tag_name).collect();
     // Do not store label tags that were added when serving. A served tag is recognised by its `id`.
-    let is_shown = |tag: &Value<'_>, name: &str| {
-        let names = || members(shown, "Tag").filter_map(|tag| tag.get("name")?.as_str());
-        tag.get("id").is_some() && names().any(|shown| shown == name)
-    };
+    let is_shown = |tag: &Value<'_>, name: &str| tag.get("id").is_some() && tag_names(shown).any(|it| it == name);
     let mut is_new = |tag: &&Value<'_>| tag_name(tag).is_none_or(|name| !is_shown(tag, &name) && known.insert(name));
     let added = sent.iter().filter(|tag| key == "Tag" && !is_gone(tag)).filter(|tag| is_new(tag));
     old.iter().filter(is_kept).chain(added).map(|tag| tag.raw).collect()

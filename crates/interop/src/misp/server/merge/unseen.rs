@@ -9,10 +9,9 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::EventMerger;
 use crate::json::Value;
-use crate::misp::labels::{TAG_KEYS, tag_name};
+use crate::misp::labels::{TAG_KEYS, is_true, tag_name};
 use crate::misp::server::newcomers::holds_elements;
 use crate::misp::server::values::uuid_of;
-use crate::misp::units::is_true;
 
 const DISTRIBUTION: &str = "distribution";
 /// The fields that identify an element's sharing group.
@@ -48,9 +47,7 @@ impl EventMerger {
         let known: BTreeSet<String> = old_tags.iter().filter_map(tag_name).collect();
         let is_new =
             |tag: &&Value<'_>| !is_true(tag.get("deleted")) && tag_name(tag).is_some_and(|name| !known.contains(&name));
-        self.out.open('[');
-        old_tags.iter().chain(sent.iter().filter(is_new)).for_each(|tag| self.out.value(tag.raw));
-        self.out.close(']');
+        self.out.array(old_tags.iter().chain(sent.iter().filter(is_new)).map(|tag| tag.raw));
     }
 
     /// Merges the children of a hidden element, keeping those that the update omits.
