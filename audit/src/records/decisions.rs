@@ -15,7 +15,7 @@ use crate::facts::CheckedDecisionTable;
 use crate::matching::MatchSummary;
 use crate::release::judge;
 use crate::views::OpenRelease;
-use crate::words::{chain, format_name, plain};
+use crate::words::{format_name, plain};
 
 impl RecordChecker<'_, '_> {
     pub(super) fn release(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {

@@ -13,7 +13,7 @@ use crate::journey::JourneyStep;
 use crate::membership::log_entry;
 use crate::tiles::{ReplayedTree, TreeBuilder};
 use crate::verdict::Verdict;
-use crate::words::{chain, plain};
+use crate::words::plain;
 
 impl RecordChecker<'_, '_> {
     pub(super) fn withdraw(

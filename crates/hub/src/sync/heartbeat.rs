@@ -19,7 +19,7 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::heartbeat::{DueLeaf, Heartbeat};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::queues::QueueNumber;
-use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
+use cresset_provenance::{NewLeaf, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 

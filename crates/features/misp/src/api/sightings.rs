@@ -198,7 +198,7 @@ struct SightingWithContext {
     event: Option<Value>,
 }
 
-fn without_time_limit(api: &ApiState, mut fields: Fields) -> Result<SightingCriteria> {
+fn without_time_limit(api: &ApiState, mut fields: serde_json::Map<String, Value>) -> Result<SightingCriteria> {
     fields.insert("last".to_owned(), 0.into());
     Ok(SightingCriteria::read(&fields, api.hub.now().0)?)
 }
