@@ -16,7 +16,7 @@ use super::view::BlockListView;
 
 /// Maximum number of cached views, and of objects in all of them. The least recently used are evicted.
 const VIEWS_MAX: usize = 1_024;
-const VIEW_OBJECTS_MAX: usize = 1_000_000;
+const VIEW_OBJECTS_MAX: usize = 2_000_000;
 /// Maximum number and total size of cached lists.
 const LISTS_MAX: usize = 1_024;
 const LIST_BYTES_MAX: usize = 64 << 20;
