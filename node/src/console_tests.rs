@@ -210,7 +210,7 @@ async fn the_health_page_names_the_setting_if_pap_empties_the_block_lists() {
     without_pap["Event"]["Attribute"][0]["value"] = json!("passive.example");
     bench.publish(without_pap.to_string(), 0).await;
     let page = operator.get("/health").await.text();
-    assert!(page.contains("reach no block list") && page.contains("[national.default_pap]"), "{page}");
+    assert!(page.contains("are in no block list") && page.contains("[national.default_pap]"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

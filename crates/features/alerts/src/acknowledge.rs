@@ -1,4 +1,4 @@
-//! Receipts and acknowledgements, which are sent only to the sender of an alert.
+//! Receipts (automatic) and acknowledgements (by a person) of an alert. Both are sent only to the alert's sender.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl AlertService {
             return Ok(entry);
         }
         let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
-        // Transfers are one-way, so the acknowledgement of an imported alert is only recorded locally.
+        // An alert imported from another consortium has no return path, so its acknowledgement is only recorded locally.
         if !self.is_published_here(&row.handle) {
             self.check_reaches(&release)?;
         }

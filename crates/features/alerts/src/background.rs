@@ -1,4 +1,4 @@
-//! Background tasks that notify subscribers of changes, log alert steps and send receipts.
+//! Background tasks that notify subscribers of changes, log each alert's lifecycle steps and send receipts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::service::AlertService;
 
 /// Interval between checks for passed deadlines and policy changes.
 const TICK: Duration = Duration::from_secs(1);
-/// Delay before each receipt, so that notifications go first and an alert flood cannot exhaust the urgent lane's signatures.
+/// Delay before each receipt, so that notifications go first and a flood of alerts cannot use up the urgent signing budget.
 const RECEIPT_PAUSE: Duration = Duration::from_millis(250);
 const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
@@ -68,7 +68,7 @@ impl AlertService {
         }
     }
 
-    /// Logs the missing steps and sends one receipt, the newest first. Returns whether there may be more.
+    /// Logs any unlogged alert lifecycle steps and sends the newest pending receipt. Returns whether more may be pending.
     pub(crate) fn catch_up(&self) -> Result<bool, ServiceError> {
         self.log_steps()?;
         self.follow_withdrawals()?;

@@ -114,7 +114,7 @@ impl AlertService {
         let channels = self.open_channels(warning.tlp, outside.grant().is_some(), &mut withheld);
         let hubs = self.names_of(release.recipients());
         let obstacle = if let Some(field) = identifying_fields(&release).first() {
-            Some(format!("`{field}` may identify a victim or a person; word it differently"))
+            Some(format!("`{field}` may identify a victim or a person; reword it"))
         } else if is_limited(&floor) {
             Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned())
         } else if let Some(obstacle) = self.obstacle(id, &source, self.is_own(&opened))? {
@@ -124,7 +124,7 @@ impl AlertService {
         } else if hubs.is_empty() && channels.is_empty() {
             let roles = EARLY_WARNING_ROLES.join(" or ");
             Some(format!(
-                "nobody can get it; it needs a member with the roster role {roles}, or a channel for `early-warning` whose ceiling allows {}",
+                "the early warning has no recipient; it needs a member with the roster role {roles}, or a channel for `early-warning` whose ceiling allows {}",
                 warning.tlp
             ))
         } else {
@@ -192,7 +192,7 @@ impl AlertService {
             } else if tlp > *ceiling {
                 format!("no content: its ceiling is {ceiling}")
             } else if !is_permitted {
-                "nothing: policy keeps this from constituents without a sector".to_owned()
+                "nothing: policy withholds this warning from constituents that have no sector".to_owned()
             } else {
                 open.push(name.clone());
                 continue;

@@ -10,7 +10,8 @@ use crate::author::AlertAuthor;
 use crate::service::AlertService;
 
 const SOURCE: &str = "false-positive report";
-const NO_UNIT: &str = "its values stay in block lists and streams: report the unit of the value that is wrong";
+const NO_UNIT: &str =
+    "the object's values stay in block lists and streams: to remove one, report the unit (attribute) that contains it";
 const RESTRICTED: &str = "the value stays in block lists and streams, because a sighting would reach more hubs than this report; \
                           `cresset benign add` removes it here without telling anybody";
 

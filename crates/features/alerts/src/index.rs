@@ -44,11 +44,11 @@ pub(crate) struct AlertIndex {
     pub(crate) messages: BTreeMap<ObjectUuid, Arc<MessageRow>>,
     /// Pairs of an object and a message or early warning that refers to it.
     references: BTreeSet<(ObjectUuid, ObjectUuid)>,
-    /// The position in the change feed, and the rules that were in force; `None` before the first scan.
+    /// The change feed position and the access rules at the last scan; `None` before the first scan.
     pub(crate) position: Option<(String, Vec<Vec<u8>>)>,
     /// Incremented on every change.
     pub(crate) generation: u64,
-    /// Alerts with steps that may be missing in the log.
+    /// Alerts whose lifecycle steps may not all be in the hub's log yet.
     pub(crate) unlogged: BTreeSet<ObjectUuid>,
     /// Alerts that may need this hub's receipt.
     pub(crate) unreceipted: BTreeSet<ObjectUuid>,

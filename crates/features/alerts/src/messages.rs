@@ -164,7 +164,8 @@ impl AlertService {
         sent.warnings.extend(subject.iter().flat_map(|subject| subject.unreached.clone()));
         if subject.is_some_and(|subject| label.is_none() && subject.tlp > subject.marking.tlp) {
             let tlp = message.tlp;
-            sent.warnings.push(format!("it is marked {tlp} like a part of the object; naming a unit avoids that"));
+            sent.warnings
+                .push(format!("the message inherits {tlp} from a part of the object; name a unit to avoid that"));
         }
         if let Some(object) = about.filter(|_| message.kind == MessageKind::FalsePositive) {
             let reported = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };

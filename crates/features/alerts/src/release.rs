@@ -21,7 +21,7 @@ use crate::error::not_sent;
 use crate::service::AlertService;
 use crate::views::AlertSendResult;
 
-/// A document that is planned but not yet released.
+/// An alert or message whose recipients policy has determined, but which is not sent yet.
 pub(crate) struct AlertRelease {
     pub(crate) planned: PlannedPublish,
     order: PublishParameters,
@@ -75,7 +75,11 @@ impl AlertService {
             return Ok(());
         }
         let reasons = self.withheld(release);
-        Err(not_sent(if reasons.is_empty() { "no other hub may get it".to_owned() } else { reasons.join("; ") }))
+        Err(not_sent(if reasons.is_empty() {
+            "policy allows no other hub to receive it".to_owned()
+        } else {
+            reasons.join("; ")
+        }))
     }
 
     /// Publishes the release. Units that no other hub may receive are still stored locally.

@@ -48,7 +48,7 @@ impl HubFeature for AlertService {
         router().with_state(self)
     }
 
-    /// Withdrawing an alert does more than clearing it, so it is left to operators.
+    /// Accounts may not withdraw alerts: a withdrawal goes further than an all-clear, so it is left to operators.
     fn may_withdraw(&self, _: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(self.publisher.known_versions(object)?.iter().all(|known| !FORMATS.contains(&known.media_type())))
     }

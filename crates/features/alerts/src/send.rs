@@ -18,7 +18,7 @@ use crate::service::AlertService;
 use crate::views::AlertSendResult;
 
 impl AlertService {
-    /// Sends an alert in the urgent lane.
+    /// Sends an alert as an urgent object, ahead of routine traffic.
     pub async fn send(self: &Arc<Self>, by: &AlertAuthor, form: AlertForm) -> Result<AlertSendResult, AlertError> {
         by.check_sends()?;
         let by = by.clone();

@@ -64,7 +64,7 @@ pub struct LookupRow {
     pub more: bool,
     /// The countries of the publishing hubs, except where policy withholds them.
     pub countries: Vec<String>,
-    /// The origins of objects imported by transfer, such as `FI in north`. For these, `countries` lists the importing hubs.
+    /// Origins of objects imported from another consortium, such as `FI in north`. `countries` lists their importing hubs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub imported_from: Vec<String>,
     /// When the earliest matching object was stored here, in POSIX seconds.
@@ -159,7 +159,7 @@ impl LookupRequest {
                 let reason = format!("it has more than {VALUES_MAX} values; split it before {}", quoted(beyond));
                 Err(QueryError::new(field, reason))
             }
-            None if values.is_empty() => Err(QueryError::new(field, "it has no value; give at least one")),
+            None if values.is_empty() => Err(QueryError::new(field, "the list has no value; give at least one")),
             None => Ok(values),
         }
     }

@@ -29,7 +29,7 @@ pub struct RelatedObjects {
     pub coverage: RelatedCoverage,
 }
 
-/// A related object and the reasons.
+/// A related object, with the values and techniques that it shares.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RelatedObject {
     /// The related object.
@@ -121,7 +121,7 @@ impl RelatedCoverage {
             (false, false) => ".".to_owned(),
         };
         if common > 0 {
-            note += &format!(" Left out as too common, in more than {COMMON_ABOVE} objects: {common}.");
+            note += &format!(" Ignored {common} that appear in more than {COMMON_ABOVE} objects.");
         }
         note
     }

@@ -35,7 +35,7 @@ pub struct ObjectRow {
     pub tlp: Tlp,
     /// The publishing hub's country; `null` if policy withholds it.
     pub country: Option<String>,
-    /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    /// The origin if imported from another consortium, such as `FI in north`. `country` is then the importing hub's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// The creating organisation; `null` if it is not stated or policy withholds it.

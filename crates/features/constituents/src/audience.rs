@@ -34,7 +34,7 @@ pub struct ConcernedAccount {
     pub organisation: String,
     /// Its contact address.
     pub email: Option<String>,
-    /// How many of the reasons the account may read itself.
+    /// Whether policy lets the account itself read all, some or none of the asset matches.
     pub readable: ReasonVisibility,
     /// Why the object concerns the account.
     pub reasons: Vec<AssetMatchReason>,
@@ -46,7 +46,7 @@ impl ConcernedAccounts {
         self.rows.len()
     }
 
-    /// The number of concerned accounts that may read none of the reasons.
+    /// The number of concerned accounts from which policy hides all of their asset matches.
     pub fn excluded(&self) -> usize {
         self.rows.iter().filter(|(.., readable)| *readable == ReasonVisibility::Nothing).count()
     }

@@ -1,4 +1,4 @@
-//! `cresset concerns`: whom an object concerns, or what concerns an account.
+//! `cresset concerns`: lists the accounts whose assets an object mentions, or the objects that mention an account's assets.
 
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
@@ -11,7 +11,7 @@ use crate::control::{ConcernedAccountsResponse, ConcernsResponse};
 use crate::item::{ObjectHead, ReasonVisibility};
 use crate::reason::AssetMatchReason;
 
-/// Default number of accounts in text output, and of reasons per account. `--json` shows all.
+/// Default number of accounts in text output, and of asset matches per account. `--json` shows all.
 const ACCOUNTS_SHOWN: usize = 50;
 const REASONS_SHOWN: usize = 10;
 

@@ -28,7 +28,7 @@ pub(crate) struct ConcernedAccountsQuery {
 pub(crate) struct ConcernedAccountsResponse {
     pub(crate) object: ObjectHead,
     pub(crate) total: usize,
-    /// The number of concerned accounts that may read none of the reasons.
+    /// The number of concerned accounts from which policy hides all of their asset matches.
     pub(crate) excluded: usize,
     /// The requested page, most severe first.
     pub(crate) constituents: Vec<ConcernedAccount>,

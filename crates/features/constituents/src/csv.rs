@@ -1,4 +1,4 @@
-//! CSV exports, with one row per reason.
+//! CSV exports, with one row per match between an object and a registered asset.
 
 use cresset_hub::text::time;
 use cresset_interop::spreadsheet::quote;

@@ -22,7 +22,7 @@ use crate::service::ConcernService;
 
 /// Maximum number of objects per page.
 pub const ITEMS_MAX: usize = 1_000;
-/// A page also ends once it contains this many reasons.
+/// A page also ends once it contains this many asset matches.
 const REASONS_MAX: usize = 50_000;
 const CHANGES: usize = 256;
 /// Maximum delay between a version's storage timestamp and its entry in the change feed.

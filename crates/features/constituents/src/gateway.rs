@@ -30,7 +30,7 @@ use crate::{control, pages};
 
 const FEED_ITEMS: usize = 100;
 const PAGE_ITEMS: usize = 20;
-/// Maximum number of reasons shown per object on the page.
+/// Maximum number of asset matches shown per object on the page.
 const PAGE_REASONS: usize = 200;
 const PAGE_POLICY: &str =
     "default-src 'none'; style-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'";

@@ -1,4 +1,4 @@
-//! One object with the reasons why it concerns one account.
+//! One object, with its matches against one account's registered assets.
 
 use cresset_analysis::exploited::VulnerabilityCatalogue;
 use cresset_gateway::accounts::Account;
@@ -42,21 +42,21 @@ pub struct ConcernItem {
     pub object: ObjectHead,
     /// Why the object concerns the account. Never empty.
     pub reasons: Vec<AssetMatchReason>,
-    /// For operators: how many of the reasons the account may read itself.
+    /// For operators: whether the account itself may read all, some or none of `reasons`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readable: Option<ReasonVisibility>,
 }
 
-/// How many of an object's reasons policy lets the concerned account read.
+/// How many of an object's asset matches (reasons) policy lets the concerned account read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ConcernReadable)]
 pub enum ReasonVisibility {
-    /// Every reason.
+    /// The account may read every match.
     All,
-    /// Some reasons, or all without some details.
+    /// The account may read only some matches, or only some of their details.
     Part,
-    /// No reason, so the account is not notified.
+    /// The account may read no match, so it is not notified.
     Nothing,
 }
 

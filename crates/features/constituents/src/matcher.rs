@@ -47,7 +47,7 @@ impl AssetMatcher {
 
     /// Returns every account that the object concerns, plus possibly a few false positives.
     pub(crate) fn candidates(&self, subjects: &ObjectAssetIndex) -> BTreeSet<AccountId> {
-        // Each entry counts once, however many hosts lie inside it.
+        // Use a set, so that an asset is processed once even if it contains many of the object's hosts.
         let mut found = HashSet::new();
         let mut look_up =
             |entry: AssetIndexKey| found.extend(self.accounts.get_key_value(&entry).map(|(known, _)| known));

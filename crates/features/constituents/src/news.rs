@@ -50,7 +50,7 @@ impl ConcernService {
     }
 }
 
-/// One statement in a reason. Versions are compared by these, so merely removing a vulnerability notifies nobody.
+/// One detail of an asset match. Only details new in a version notify, so merely removing a vulnerability notifies nobody.
 #[derive(PartialEq, Eq, Hash)]
 enum ReasonFact<'r> {
     Value(AssetMatchStatus, &'r str),

@@ -1,4 +1,4 @@
-//! Why something concerns an organisation.
+//! Reasons why an object concerns an organisation: its matches with registered networks, domains and products.
 
 use std::fmt::{self, Display, Formatter};
 

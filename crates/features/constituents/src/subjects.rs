@@ -1,4 +1,4 @@
-//! The hosts and products in a view of an object, indexed for matching against assets.
+//! The hosts and products in the part of an object that policy shows, indexed for matching against assets.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -122,7 +122,7 @@ impl ObjectAssetIndex {
         self.hosts.iter().map(|host| &host.key)
     }
 
-    /// One reason for each unit with a host inside the assets, in the order of the units.
+    /// Returns one match for each unit (such as an attribute) that names a host within `assets`, in the object's order.
     pub(crate) fn hosts_inside(&self, assets: &Assets) -> Vec<AssetMatchReason> {
         let mut found = BTreeMap::new();
         for asset in assets.entries() {

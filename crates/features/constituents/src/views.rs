@@ -1,4 +1,4 @@
-//! Caches the views of one object version while it is matched against many accounts.
+//! Caches the policy-filtered views of one object version while it is matched against many accounts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use cresset_provenance::StoreError;
 use crate::reason::AssetMatchReason;
 use crate::subjects::{FORMATS, ObjectAssetIndex};
 
-/// The output type of constituents' feeds and notifications.
+/// The kind of output that policy is asked to allow for constituents' feeds and notifications.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise);
 
-/// Reasons are shared between accounts that registered the same product.
+/// Asset matches, shared between accounts that registered the same product.
 pub(crate) type Reasons = Vec<Arc<AssetMatchReason>>;
 
 /// Shares work between accounts: policy runs once per kind of client, and accounts that see the same parts share one decryption.
@@ -27,7 +27,7 @@ pub(crate) struct ObjectViewCache<'a> {
     handle: &'a ObjectHandle,
     is_current: bool,
     by_client: HashMap<(Client, OutputTarget), Option<u64>>,
-    /// Keyed by the grant's digest.
+    /// Keyed by the digest of the access grant, which identifies the visible parts of the object.
     subjects: HashMap<u64, Arc<ObjectAssetIndex>>,
     products: HashMap<(u64, String), Reasons>,
     alive: Arc<()>,

@@ -67,7 +67,7 @@ pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
         GrowthAction::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
         GrowthAction::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
-        GrowthAction::Limit(None) => format!("{source} has the automatic limit.\n"),
+        GrowthAction::Limit(None) => format!("{source} now has the automatic daily limit of new values.\n"),
     })
 }
 
@@ -83,7 +83,7 @@ fn text(status: &BlockListStatus) -> String {
     }
     let mut text = match status.in_use_since {
         Some(_) => sources.render(),
-        None => "No block list with values has been fetched yet. Until then, growth is not limited.\n".to_owned(),
+        None => "Daily limits on new values are not enforced yet: they start when a client first fetches a non-empty block list.\n".to_owned(),
     };
     if status.sources.iter().any(|source| source.waiting > 0) {
         text += &format!("\n{}\n", objects.render());

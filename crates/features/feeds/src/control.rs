@@ -18,7 +18,7 @@ use crate::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus};
 pub const ROUTE: &str = "/v1/blocklist";
 
 /// The warning that PAP keeps all new indicators out.
-pub const PAP_FINDING: &str = "the newest indicators reach no block list, because none has PAP:GREEN or PAP:CLEAR";
+pub const PAP_FINDING: &str = "the newest indicators are in no block list, because none has PAP:GREEN or PAP:CLEAR";
 
 /// What to do about [`PAP_FINDING`].
 pub const PAP_REMEDY: &str =

@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-/// The output type of files and rule sets.
+/// The kind of output that policy is asked to allow for files and rule sets.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None);
 const KINDS: [FileKind; 3] = [FileKind::File, FileKind::Sigma, FileKind::Yara];
 

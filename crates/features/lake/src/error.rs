@@ -38,7 +38,7 @@ pub(crate) enum LakeError {
     #[error(transparent)]
     Account(#[from] AccountPinError),
     Store(#[from] StoreError),
-    #[error("cannot encode a table: {0}")]
+    #[error("cannot encode a table as Parquet: {0}")]
     Parquet(#[from] ParquetError),
     Outdated,
     Interrupted,
@@ -65,7 +65,7 @@ impl Diagnostic for LakeError {
                 hint: file_hint(cause).map(str::to_owned),
             },
             Self::Foreign(what) => {
-                Problem::hinted(format!("the location holds {what}"), "empty it, or choose another one")
+                Problem::hinted(format!("the export location already holds {what}"), "empty it, or choose another one")
             }
             Self::Account(error) => error.problem(),
             Self::Store(error) => error.problem(),

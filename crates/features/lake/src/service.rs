@@ -39,8 +39,8 @@ pub struct ExportRequest {
 }
 
 impl LakeService {
-    /// Nothing is written until [`run`](cresset_gateway::HubFeature::run). An invalid section is reported as a failing target and
-    /// never stops the hub.
+    /// Creates the service, which writes nothing until [`run`](cresset_gateway::HubFeature::run). An invalid section is reported as
+    /// a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
         let job = |(position, config)| {
             Arc::new(LakeJob::new(context, log, config, configs.get(..position).unwrap_or_default()))

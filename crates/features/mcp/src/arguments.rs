@@ -91,7 +91,7 @@ impl ToolArguments {
     pub(crate) fn checked(parameters: &[ToolParameter], mut given: JsonObject) -> Result<Self, QueryError> {
         if let Some(unknown) = given.keys().find(|name| parameters.iter().all(|it| it.name != name.as_str())) {
             let names = Vec::from_iter(parameters.iter().map(|it| it.name)).join(", ");
-            return Err(QueryError::expected("arguments", unknown, format!("some of {names}")));
+            return Err(QueryError::expected("arguments", unknown, format!("argument names from: {names}")));
         }
         given.retain(|_, value| !value.is_null() && value.as_str() != Some(""));
         parameters.iter().try_for_each(|parameter| parameter.check(given.get(parameter.name)))?;

@@ -1,4 +1,4 @@
-//! An object of any format as pages of units with their fields.
+//! Presents an object of any format as pages of units (its header, indicators and the like) with their fields.
 
 use std::borrow::Cow;
 

@@ -211,7 +211,7 @@ async fn a_bad_argument_is_an_error_of_the_tool_with_position_and_reason() {
     publish(&hub, 1, "green", &[domain(11, SHARED, "green")]).await;
     for (tool, arguments, error) in [
         ("search", json!({ "text": "heron \"wave" }), "invalid `text` at character 7"),
-        ("search", json!({ "query": "heron" }), "expected some of text, values,"),
+        ("search", json!({ "query": "heron" }), "expected argument names from: text, values,"),
         ("search", json!({ "limit": 51 }), "invalid `limit`: expected an integer from 1 to 50, not `51`"),
         ("search", json!({ "sort": "best" }), "one of newest, oldest, title"),
         ("search", json!({ "countries": "AT" }), "an array of strings"),

@@ -170,7 +170,7 @@ impl ChannelConfig {
     pub(crate) fn destination_text(&self) -> String {
         let text = self.destination().map(|destination| destination.to_string()).unwrap_or_default();
         match self.wants(NotificationTopic::Concerns) && self.account.is_none() {
-            true => format!("each constituent's contact address; tests by {text}"),
+            true => format!("each constituent's contact address; test messages are sent by {text}"),
             false => text,
         }
     }

@@ -89,7 +89,7 @@ impl Notice {
         }
     }
 
-    /// Label and heading. FIRST asks for the label in the subject of a mail.
+    /// The TLP label and the heading. FIRST's TLP standard requires the label in a mail's subject.
     pub(crate) fn headline(&self) -> String {
         let exercise = if self.is_exercise { "[EXERCISE] " } else { "" };
         format!("{exercise}[{}] {}", self.tlp, self.heading)

@@ -44,7 +44,7 @@ pub(crate) type StateRow = (String, Option<Vec<u8>>);
 
 pub(crate) struct Outbox {
     rows: KeyValueStore,
-    /// Signed, because the sender may remove an entry before its collector has counted it.
+    /// The number of queued entries. Briefly negative if the sender removes an entry before its collector has counted it.
     backlog: AtomicI64,
     /// Woken for each new entry.
     sender: ConnectorHandle,
@@ -65,7 +65,7 @@ impl Outbox {
         self.rows.get_json(name)
     }
 
-    /// Writes a row that a crash may lose.
+    /// Writes a state row without waiting for the disk, so a crash may lose it.
     pub(crate) fn set_state(&self, name: &str, value: &impl Serialize) -> Result<(), ServiceError> {
         Ok(self.rows.set(name, &encode(value))?)
     }
@@ -76,7 +76,7 @@ impl Outbox {
         let now = jiff::Timestamp::now().as_nanosecond();
         for (number, item) in items.into_iter().enumerate() {
             let delivery = delivery_id()?;
-            // An alert never waits behind the matches of a bulk import.
+            // Give alerts priority, so that they never wait behind the watch list matches of a bulk import.
             let priority = u8::from(!matches!(item, OutboxItem::Alert { .. } | OutboxItem::Overdue { .. }));
             let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
             let entry = OutboxEntry { position, delivery, item, accepted: Vec::new() };

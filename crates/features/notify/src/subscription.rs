@@ -77,7 +77,10 @@ impl ChannelConfig {
     /// The same destination and ceiling with another subscription.
     pub(crate) fn subscribed_to(&self, subscription: Subscription) -> Result<Self, ConfigError> {
         if !self.subscription().is_adjustable() || !subscription.is_adjustable() {
-            return Err(self.error("subscribe", "only the configuration file sets what leaves your organisation"));
+            return Err(self.error(
+                "subscribe",
+                "topics that go outside your organisation can be set only in the configuration file",
+            ));
         }
         let Subscription { topics, severity, sectors, watch } = subscription;
         if watch.iter().map(String::len).sum::<usize>() > WATCHED_BYTES_MAX {

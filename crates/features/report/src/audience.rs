@@ -1,4 +1,4 @@
-//! A report's audience, which determines the units that the report may use.
+//! A report's audience, which determines the parts of objects that the report may use.
 
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 

@@ -29,7 +29,7 @@ pub enum BurstDimension {
     Format,
 }
 
-/// One unusual week of one series.
+/// A week in which one sector, source or format had unusually many objects.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Burst {
     /// Whether `name` is a sector, source or format.
@@ -47,7 +47,7 @@ pub struct Burst {
 /// The bursts detected in a range of weeks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Bursts {
-    /// Weeks with data before the last one.
+    /// The number of weeks with data that precede the latest week.
     pub history_weeks: usize,
     /// The number of weeks with enough history to evaluate. If zero, an empty `found` is inconclusive.
     pub judged_weeks: usize,

@@ -26,7 +26,7 @@ const CANDIDATES_MAX: usize = 500;
 /// More countries first, then more objects; then a hash, so that the order is total.
 type Rank = (Reverse<usize>, Reverse<usize>, u64);
 
-/// Objects (by index in the snapshot), and the keys of the values or topics that all of them mention, and no other object does.
+/// A set of objects (by snapshot index), with the keys of the values or topics that occur in exactly those objects.
 struct CorrelationCandidate {
     objects: Vec<u32>,
     keys: Vec<ActivityTermKey>,
@@ -168,7 +168,6 @@ impl<'a> PeriodCorrelation<'a> {
         })
     }
 
-    /// Newest first.
     fn objects(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
         candidate.objects.iter().rev().filter_map(|number| self.counted.live.get(*number as usize))
     }

@@ -186,7 +186,7 @@ fn withdrawals(
             continue;
         }
         let class = opener.context.withdrawals.class_of(&fact.uuid)?;
-        // Show a title only after a withdrawal for error (other withdrawn content must be destroyed), and never to other hubs.
+        // Show the title only if the object was withdrawn as a mistake (otherwise it must be destroyed), and never to other hubs.
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
         let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
         let country = opener.countries.get(fact.source.hub).map(str::to_owned);

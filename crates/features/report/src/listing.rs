@@ -42,7 +42,7 @@ pub struct ListedObject {
     pub tlp: Tlp,
     /// The country of the sharing hub, or `None` if it is anonymous.
     pub country: Option<String>,
-    /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    /// The origin if imported from another consortium, such as `FI in north`. `country` is then the importing hub's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// The name of its format.
@@ -51,7 +51,7 @@ pub struct ListedObject {
     pub time: u64,
     /// The number of detection indicators.
     pub indicators: u32,
-    /// The class of its withdrawal.
+    /// The category of the reason for withdrawal, if the object was withdrawn.
     pub withdrawal: Option<String>,
 }
 

@@ -165,7 +165,7 @@ pub struct ReportedWithdrawal {
     pub object: CitedObject,
     /// The date of the withdrawal.
     pub day: String,
-    /// The withdrawal class.
+    /// The category of the reason for withdrawal, such as an error.
     pub class: String,
 }
 
@@ -189,7 +189,11 @@ impl Report {
         let objects = self.objects.figure.count;
         let sources = text::counted(self.sources.len(), "source");
         let change = self.objects.before.filter(|before| *before > 0).map_or_else(String::new, |before| {
-            format!(" ({} on the {} before)", text::change(objects, before), text::counted(self.days, "day"))
+            format!(
+                " ({} compared with the previous {})",
+                text::change(objects, before),
+                text::counted(self.days, "day")
+            )
         });
         let mut sentences = vec![match objects {
             0 => "No object that this report may draw on arrived in the period.".to_owned(),

@@ -73,7 +73,7 @@ impl ReportRequest {
         let label = cresset_interop::signs::in_text(&assessment).tlp.map_or(label, |stated| label.max(stated));
         if label > ceiling {
             let problem = format!("the assessment is {label}, but the report may be {ceiling} at most");
-            let hint = "raise the ceiling, or write an assessment for this audience";
+            let hint = "raise the report's maximum TLP label, or write an assessment for this audience";
             return Err(ServiceError::usage(problem).hint(hint));
         }
         let audience = ReportAudience { ceiling, is_shared: self.shared };

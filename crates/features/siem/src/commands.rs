@@ -26,7 +26,7 @@ pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> Com
 }
 
 fn text(stream: &StreamStatus) -> String {
-    let comparing = if stream.comparing { ", and a comparison of all objects" } else { "" };
+    let comparing = if stream.comparing { ", plus a running check of all objects against the server" } else { "" };
     let mut rows = vec![
         ("account", stream.account.clone()),
         ("indicators", stream.indicators.to_string()),

@@ -32,7 +32,7 @@ pub(crate) struct StreamProgress {
     pub(crate) account: Option<String>,
     /// The configured account name. While it is unchanged, the stream stays pinned to `account`.
     pub(crate) account_setting: String,
-    /// Totals over all entries.
+    /// The numbers of records that the target accepted and rejected, summed over all objects.
     pub(crate) indicators: u64,
     pub(crate) rejected: u64,
     pub(crate) purge: PurgeSchedule,
@@ -42,7 +42,7 @@ pub(crate) struct StreamProgress {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ObjectDeliveryState {
-    /// Slots below this number may contain a value. Raised before sending, so that an interrupted delivery can be withdrawn.
+    /// Record numbers (slots) below this may hold a value. Raised before sending, so that a partial delivery can be withdrawn.
     pub(crate) slots: u64,
     /// The numbers of records that the target accepted and rejected.
     pub(crate) indicators: u64,
@@ -54,7 +54,7 @@ pub(crate) struct ObjectDeliveryState {
     /// Stored by version 0.2 instead of `placement`: a digest of the version and the positions of the sent indicators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selection: Option<u64>,
-    /// When the selection may next change merely because time has passed.
+    /// When the set of indicators to send may next change merely because time has passed.
     pub(crate) expires: Option<u64>,
     /// When all of the object's records must be resent to an index.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,7 +86,7 @@ impl StreamLedger {
         self.read(&format!("{OBJECTS}{object}"))
     }
 
-    /// Up to `limit` objects with an entry, in order, starting at `from`.
+    /// Returns up to `limit` objects that have a stored delivery state, in order, starting at `from`.
     pub(crate) fn objects(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
         let rows = self.0.range(OBJECTS, &from.to_string(), limit)?;
         Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::from_hex(name).ok()).collect())
@@ -110,7 +110,7 @@ impl StreamLedger {
 }
 
 impl ObjectDeliveryState {
-    /// The slots that may hold a value.
+    /// The record numbers (slots) that may hold a value at the target.
     pub(crate) fn occupied(&self) -> BTreeSet<u64> {
         match self.placement.as_ref().filter(|_| self.inputs.is_some()) {
             Some(placement) => placement.slots().into_values().collect(),
@@ -125,7 +125,7 @@ impl ObjectDeliveryState {
 }
 
 impl StreamProgress {
-    /// Revisions are based on the clock, so that they keep increasing after a backup is restored.
+    /// Returns the next record revision. It is based on the clock, so that it keeps increasing after a backup is restored.
     pub(crate) fn next_revision(&mut self, now: u64) -> u64 {
         self.revision = self.revision.saturating_add(1).max(now.saturating_mul(1_000));
         self.revision
@@ -147,7 +147,7 @@ impl PurgeSchedule {
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// Schedules another purge if the last replacement was too recent for this purge to cover.
+    /// Records a purge of replaced documents, and schedules another if the last replacement was too recent to be covered.
     pub(crate) fn record_purge(&mut self, now: u64) {
         self.purged = now;
         self.due = (now < self.replaced + PURGE_DELAY_S).then_some(now + PURGE_INTERVAL_S);

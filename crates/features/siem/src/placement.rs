@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Maps a value's position within a view of the object to its slot.
+/// Maps a value's position among the object's visible values to its record number (slot) at the target.
 pub(crate) type SlotsByPosition = BTreeMap<usize, u64>;
 
 /// The run-length encoded form of [`SlotsByPosition`].

@@ -48,7 +48,7 @@ pub(crate) struct DeliveryStamp {
 }
 
 impl SiemRecord {
-    /// The id uses the slot number. An id derived from the value would survive erasure and could confirm a guessed value.
+    /// The record's id, built from its slot number. An id derived from the value would survive erasure and could confirm a guess.
     pub(crate) fn id(&self) -> String {
         format!("{}_{}", self.object.hyphenated(), self.slot)
     }

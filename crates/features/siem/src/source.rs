@@ -1,4 +1,4 @@
-//! Compares what an account may use for detection with what its target has.
+//! Compares the indicators that an account may use for detection with those already delivered to its SIEM.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,13 +34,13 @@ pub(crate) struct IndicatorSelector<'a> {
     pub(crate) hub: &'a HubInfo,
     pub(crate) formats: &'a Formats,
     pub(crate) config: &'a SiemConfig,
-    /// Identifies the contents of the target.
+    /// The identity of the SIEM target. It changes when all records must be resent, as after the index is recreated.
     pub(crate) target: &'a str,
 }
 
 #[derive(Default)]
 pub(crate) struct ObjectSyncPlan {
-    /// The entry once the records are delivered.
+    /// The object's delivery state once the records are delivered.
     pub(crate) after: Option<ObjectDeliveryState>,
     /// The values that the target has even if the delivery fails.
     pub(crate) kept: Option<SlotPlacement>,
@@ -168,7 +168,7 @@ impl IndicatorSelector<'_> {
         before: &ObjectDeliveryState,
     ) -> Result<SlotsByPosition, StoreError> {
         let wanted = values.iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator));
-        // Resend everything, because the entry does not record which values were rejected.
+        // Resend everything, because the delivery state does not record which values the target rejected.
         if before.rejected > 0 {
             return Ok(SlotsByPosition::new());
         }

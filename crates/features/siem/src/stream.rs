@@ -51,9 +51,9 @@ struct ConnectedSink {
 #[derive(Default)]
 struct SiemBatch {
     records: Vec<SiemRecord>,
-    /// The entries to store while the records are in flight.
+    /// The delivery states to store while the records are in flight.
     in_doubt: Vec<(ObjectUuid, Option<ObjectDeliveryState>)>,
-    /// The entries before and after delivery.
+    /// Each object's delivery state before and after this batch.
     entries: BTreeMap<ObjectUuid, (ObjectDeliveryState, Option<ObjectDeliveryState>)>,
     /// Whether delivery may remove a value from the target.
     removes: bool,
@@ -84,7 +84,7 @@ impl Connector for SiemStream {
     }
 
     fn refresh_backlog(&mut self) {
-        // The next step reports a failure of the database.
+        // Ignore a database error here, because the next step reports it.
         let _ = block_in_place(|| self.update_status());
     }
 }
@@ -103,7 +103,7 @@ impl SiemStream {
         }
     }
 
-    /// Delivers one page of changes and one page of the sweep. Returns whether more work is ready. Cancel-safe.
+    /// Syncs one page of the change feed and one of the pass over all objects. Returns whether more work is ready. Cancel-safe.
     pub(crate) async fn advance(&mut self) -> Result<bool, SiemError> {
         let outcome = self.deliver().await;
         if matches!(outcome, Err(SiemError::Store(_))) {

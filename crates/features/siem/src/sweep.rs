@@ -25,7 +25,7 @@ pub(crate) struct SweepScheduler {
     running: Option<(ObjectUuid, Instant)>,
     not_before: Option<Instant>,
     has_observed: bool,
-    /// `None` without an account.
+    /// The reader's checkpoint at the last check; `None` if the stream has no usable account.
     checkpoint: Option<ReadCheckpoint>,
     target: String,
     guard: Option<u64>,
@@ -68,7 +68,7 @@ impl SweepScheduler {
         }
     }
 
-    /// Requests objects whose scores may have changed with another object.
+    /// Schedules a comparison of objects whose scores may have changed because another object did.
     pub(crate) fn request_stale(&mut self, objects: BTreeSet<ObjectUuid>) {
         self.requested.extend(objects.into_iter().map(|object| (object, true)));
     }
@@ -93,7 +93,7 @@ impl SweepScheduler {
         Ok(change)
     }
 
-    /// Requests every object with a value that is, or was until now, reported as a false positive or as expired.
+    /// Schedules a comparison of every object with a value that is, or just was, reported as a false positive or as expired.
     pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
         if change == ChangeExtent::Objects {
@@ -101,7 +101,7 @@ impl SweepScheduler {
         }
     }
 
-    /// Requests a pass, because something that was observed may have been lost.
+    /// Schedules a pass over all objects, for when changes that were already observed may have been lost.
     pub(crate) fn request_all(&mut self) {
         (self.is_wanted, self.checkpoint) = (true, None);
     }

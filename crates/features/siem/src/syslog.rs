@@ -20,7 +20,7 @@ use crate::{cef, ecs};
 const DEFAULT_PORT: u16 = 6514;
 /// Facility `local0`, severity `notice`.
 const PRIORITY: u8 = 16 * 8 + 5;
-/// rsyslog's default. It splits a longer message.
+/// Maximum message size: the default of rsyslog, which splits longer messages.
 const MESSAGE_BYTES_MAX: usize = 8_096;
 const MESSAGES_PER_WRITE: usize = 100;
 /// Timeout for each write, and for the server to close the connection.
@@ -95,7 +95,7 @@ impl Syslog {
         records.iter().filter_map(fitted).map(|message| format!("{} {message}", message.len())).collect()
     }
 
-    /// `None` if the value alone is too long.
+    /// Formats a record as a syslog message. Returns `None` if its value alone exceeds the size limit.
     fn message(&self, record: &SiemRecord, stamp: DeliveryStamp) -> Option<String> {
         let header = format!("<{PRIORITY}>1 {} {} cresset - {} - ", time(stamp.time), self.hostname, record.action());
         let bytes_max = MESSAGE_BYTES_MAX.saturating_sub(header.len());

@@ -71,7 +71,7 @@ pub enum AlertCommand {
         #[command(flatten)]
         message: MessageArguments,
     },
-    /// Report an object, or one unit of it, as a false positive.
+    /// Report an object, or one part of it such as an attribute, as a false positive.
     FalsePositive {
         /// UUID of the object.
         object: String,

@@ -127,7 +127,7 @@ fn content(alert: &Alert, mut facts: Table) -> String {
     row("sectors", alert.sectors.join(", "));
     row("countries", alert.countries.join(", "));
     row("related", alert.related.join(", "));
-    row("passes on", alert.warns_of.clone().unwrap_or_default());
+    row("source alert", alert.warns_of.clone().unwrap_or_default());
     if let Some(sensor) = &alert.sensor {
         row("sensor", sensor.kind.clone());
         row("asset", sensor.asset.clone());

@@ -12,7 +12,7 @@ async fn a_warning_from_estonia_goes_on_from_austria_to_the_csirts_network() {
     net.sync();
     let by = operator();
     let prepare = |alert| net.at.prepare_early_warning(&by, alert, EarlyWarningForm::default());
-    assert!(prepare(alert).await.unwrap().obstacle.unwrap().starts_with("nobody can get it"));
+    assert!(prepare(alert).await.unwrap().obstacle.unwrap().starts_with("the early warning has no recipient"));
 
     net.give_role("LU", "csirts-network");
     let channel = |name: &str, ceiling| EarlyWarningChannel { name: name.into(), ceiling };

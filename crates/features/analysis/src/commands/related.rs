@@ -65,7 +65,7 @@ pub(crate) fn title(object: &ObjectRow) -> String {
 
 /// Formats a reporter from its country, import origin and organisation. Policy may withhold any of them.
 pub(crate) fn reporter(country: Option<&str>, imported_from: Option<&str>, organisation: Option<&str>) -> String {
-    let country = through(imported_from, country.unwrap_or("not named"));
+    let country = through(imported_from, country.unwrap_or("unnamed hub"));
     match organisation {
         Some(organisation) if imported_from.is_some() => format!("{organisation}, {country}"),
         Some(organisation) => format!("{country}, {organisation}"),

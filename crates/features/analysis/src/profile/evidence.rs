@@ -93,8 +93,8 @@ impl ProfileEvidence {
         self.sightings.values().cloned().collect()
     }
 
-    /// Scores the subject, or returns `None` if no object marks it for detection. If `is_partial`, false positives in the omitted
-    /// older objects still count.
+    /// Scores the subject, or returns `None` if no object marks it for detection. If older objects were omitted (`is_partial`),
+    /// their false-positive reports still count.
     pub(super) fn assessment(
         &self,
         context: &GatewayContext,

@@ -29,7 +29,7 @@ use crate::row::ObjectRow;
 
 /// Maximum number of objects that a profile covers.
 pub const OBJECTS_MAX: usize = 200;
-/// No more objects are added once their units reach this total.
+/// A profile stops adding objects once their units (attributes, indicators and the like) reach this total.
 const UNITS_MAX: usize = 20_000;
 const LISTED: usize = 20;
 const DAY_S: u64 = 86_400;
@@ -158,7 +158,7 @@ fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
     let from = if countries.is_empty() { "" } else { " from " };
     let countries = Vec::from_iter(countries).join(", ");
     match (coverage.objects, coverage.more) {
-        (0, _) => "No object that you may see has it.".to_owned(),
+        (0, _) => "It appears in no object that you may see.".to_owned(),
         (1, false) => format!("It is in 1 object{from}{countries}."),
         (objects, false) => format!("It is in {objects} objects{from}{countries}."),
         (objects, true) => format!("It is in more than {objects} objects{from}{countries}."),

@@ -83,7 +83,7 @@ pub struct ProfileCoverage {
 pub struct ReporterTally {
     /// The publishing hub's country; `null` if policy withholds it.
     pub country: Option<String>,
-    /// Their origin if they came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    /// The origin of objects imported from another consortium, such as `FI in north`. `country` is then the importing hub's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// The creating organisation; `null` if it is not stated or policy withholds it.

@@ -29,5 +29,5 @@ impl ObjectSearchCursor {
 }
 
 pub(super) fn invalid() -> QueryError {
-    QueryError::new("cursor", "it does not continue this search; start again without it")
+    QueryError::new("cursor", "the cursor does not continue this search; start again without it")
 }

@@ -64,7 +64,7 @@ pub(super) fn read(text: &str) -> Result<Vec<SearchTextCondition>, QueryError> {
     match open_quote {
         Some(at) => Err(fault(at, "this quotation mark is never closed; close or remove it".to_owned())),
         None if conditions.is_empty() && !text.trim().is_empty() => {
-            Err(fault(0, "it has no word; type letters or digits".to_owned()))
+            Err(fault(0, "the search text has no word; type letters or digits".to_owned()))
         }
         None => Ok(conditions),
     }

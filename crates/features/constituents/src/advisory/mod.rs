@@ -56,13 +56,13 @@ type ProductVerdict = (AssetMatchStatus, Option<MatchUncertainty>);
 
 pub(crate) struct Advisory {
     tree: AdvisoryProductTree,
-    /// The products of each group.
+    /// For each CSAF product group, the indices of its products.
     groups: Vec<HashSet<usize>>,
     findings: Vec<AdvisoryVulnerability>,
     is_exercise: bool,
 }
 
-/// One vulnerability. Products are positions in the tree's entries.
+/// One vulnerability of an advisory. Products are referenced by their index in the product tree.
 struct AdvisoryVulnerability {
     id: Option<String>,
     statuses: Vec<(usize, ProductStatus)>,
@@ -88,9 +88,9 @@ impl MatchUncertainty {
             Self::Update => "the advisory lists only the fix, so check that it is installed",
             Self::Version => "the versions cannot be compared",
             Self::Bound => "the advisory gives only the first or last affected version",
-            Self::Platform => "only if it is installed on the registered product",
+            Self::Platform => "applies only if the affected component is installed on the registered product",
             Self::Name => "the registered name matches only the beginning of the product name",
-            Self::NoStatus => "the advisory gives no status for it",
+            Self::NoStatus => "the advisory gives no status for this product",
         }
     }
 }
@@ -139,7 +139,7 @@ impl Advisory {
         self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(ProductName::words).collect()
     }
 
-    /// Returns one reason per status of the registered product `asset`. The `exploited` flags are filled in later.
+    /// Matches the registered product `asset`, returning one match per status. The `exploited` flags are filled in later.
     pub(crate) fn reasons(&self, asset: &str) -> Vec<AssetMatchReason> {
         let Some(product) = Product::read(asset) else { return Vec::new() };
         let name = ProductName::of(&product);

@@ -119,7 +119,7 @@ impl AdvisoryProductTree {
         self.insert(product, parts);
     }
 
-    /// Lists a product under `names` and its identifiers. The version is `stated`, else an identifier's, else `guessed`.
+    /// Adds a product under `names` and its identifiers. Uses the `stated` version, else one in an identifier, else `guessed`.
     fn list(
         &mut self,
         product: &Value,

@@ -22,7 +22,7 @@ use crate::service::ConcernService;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const OBJECTS_PER_PAGE: usize = 20;
-/// Maximum number of reasons per row, and of fixes per reason. The CSV export has all of them.
+/// Maximum number of asset matches per row, and of fixes per match. The CSV export has all of them.
 const REASONS_SHOWN: usize = 5;
 const FIXES_SHOWN: usize = 3;
 const CSV_EXPORT: OutputTarget = OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise);

@@ -1,4 +1,4 @@
-//! In-memory caches of views and lists. Lists are keyed by the digest of a view, which every request refreshes first.
+//! Caches of views (the objects that one kind of account may block) and of the lists built from them, keyed by view digest.
 
 use std::collections::BTreeSet;
 use std::hash::Hash;

@@ -1,4 +1,4 @@
-//! Stores operators' decisions about the growth of each source in the hub's database.
+//! Stores operators' decisions to accept or reject a source hub's block list values beyond its daily limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 const KEY: &str = "growth";
 
-/// Times are POSIX seconds, and are compared with the time at which a version was stored here.
+/// Operators' decisions on block list growth. Times are POSIX seconds, compared with when an object version was stored here.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct GrowthDecisions {

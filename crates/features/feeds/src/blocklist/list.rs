@@ -1,4 +1,4 @@
-//! Merges a view's tables into one sorted list, assessing each value from all of its reports.
+//! Merges the value tables of all visible objects into one sorted block list, assessing each value from all of its reports.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -38,7 +38,7 @@ pub(super) struct ExclusionCounts {
     pub(super) rejected: usize,
 }
 
-/// A list as references into tables: eight bytes for each entry, however long its lines are.
+/// A block list stored as references into per-object value tables: eight bytes per entry, however long its text.
 pub(super) struct MergedBlockList {
     pub(super) syntax: BlockListSyntax,
     pub(super) strictest: Tlp,
@@ -245,7 +245,7 @@ impl BlockListHasher {
     }
 
     fn finish(self, syntax: BlockListSyntax, strictest: Tlp) -> [u8; 32] {
-        // Another release may write the same entries differently.
+        // Hash the software version too, because another release may format the same entries differently.
         let end = format!("{} {syntax:?} {strictest}", env!("CARGO_PKG_VERSION"));
         NATIVE.digest(&[self.chained.as_slice(), self.block.as_slice(), end.as_bytes()])
     }

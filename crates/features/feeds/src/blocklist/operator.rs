@@ -26,7 +26,7 @@ use super::view::BlockListView;
 const CHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
 const CHECK_PAUSE_FACTOR: u32 = 4;
-/// Granularity with which normal growth is recorded as accepted.
+/// Values within the growth limit are recorded as accepted in time steps of this many seconds.
 const ACCEPT_STEP_S: u64 = 3_600;
 /// Maximum number of waiting objects listed per source.
 const NAMED_OBJECTS_MAX: usize = 20;

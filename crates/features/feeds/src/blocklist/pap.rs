@@ -1,4 +1,4 @@
-//! Detects whether a list is empty because of PAP.
+//! Detects whether a block list is empty because PAP (Permissible Actions Protocol) labels forbid blocking.
 
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use cresset_provenance::objects::ObjectRef;
 
 use super::table::{BlockValueRow, BlockValueTable};
 
-/// Whether the values that a version adds are in the lists.
+/// Whether an object version's new values are in the block lists, or kept out by the daily growth limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ListingStatus {
     /// The values are listed if they qualify for detection.
@@ -36,7 +36,7 @@ pub(super) struct BlockListObject {
     pub(super) table: Arc<BlockValueTable>,
     pub(super) origin: HubId,
     pub(super) stored: u64,
-    /// The rows that have sightings, in order, with their reports.
+    /// The index of each table row that has sightings, ascending, with the indicator's report including those sightings.
     pub(super) sighted: Box<[(usize, IndicatorReport)]>,
     pub(super) standing: ListingStatus,
     /// The last accepted version. `None` until it is needed to count the values that the current version adds.

@@ -104,6 +104,6 @@ fn streamed(mut start: String, list: Arc<MergedBlockList>) -> Body {
             Bytes::from(lines)
         })
     });
-    // The compression layer polls again after the end.
+    // Fuse the stream, because the compression layer polls it again after it has ended.
     Body::from_stream(chunks.buffered(CHUNKS_AHEAD).fuse())
 }

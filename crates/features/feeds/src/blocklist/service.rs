@@ -65,7 +65,7 @@ impl BlockLists {
         let now = self.now();
         if since(filter, now) < view.complete_since {
             let message = format!(
-                "The hub has more than {VALUES_MAX} values to block. Set `last` so that it reaches back no further than {}.",
+                "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
                 time(view.complete_since)
             );
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
@@ -107,7 +107,7 @@ impl BlockLists {
         self.context.hub.now().0
     }
 
-    /// Records the first use. A read-only gateway process forwards the request to the writer, and a full disk is ignored.
+    /// Records when a block list was first served. A read-only gateway process defers to the writer; a full disk is ignored.
     fn mark_in_use(&self, now: u64) -> Result<(), ServiceError> {
         if self.decisions.read()?.in_use_since.is_none()
             && let Err(error) = self.decisions.change(|it| it.in_use_since = it.in_use_since.or(Some(now)))

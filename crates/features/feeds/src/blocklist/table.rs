@@ -38,7 +38,6 @@ pub(super) struct BlockValueRow {
 
 /// The blockable values that a reader may see in one object version. Expiry and scores are applied later, when a list is built.
 pub(super) struct BlockValueTable {
-    /// Unique in this process.
     pub(super) id: u64,
     pub(super) object: ObjectRef,
     pub(super) is_anonymous: bool,

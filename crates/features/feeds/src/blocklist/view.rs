@@ -24,7 +24,7 @@ pub(super) const VALUES_MAX: usize = 5_000_000;
 /// The memory overhead of an object, expressed as a number of values.
 const OBJECT_WEIGHT: usize = 4;
 
-/// Keyed, so that nobody can construct two views with one digest.
+/// Randomly keyed, so that an attacker cannot construct two views with the same digest.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 pub(super) struct ViewRefreshInputs<'a> {
@@ -40,7 +40,7 @@ pub(super) struct BlockListView {
     pub(super) parts: BTreeMap<ObjectUuid, BlockListObject>,
     /// The decisions from which the objects' listing statuses were computed.
     pub(super) decisions: Arc<GrowthDecisions>,
-    /// Objects that were stored before this time did not fit; 0 if all did.
+    /// Objects stored before this time were dropped to stay within `VALUES_MAX`; 0 if none were.
     pub(super) complete_since: u64,
     /// A hash of the objects, their sightings and their listing status. It is part of the cache key of the lists built from them.
     pub(super) digest: u64,
@@ -131,7 +131,7 @@ impl BlockListView {
         Some(part)
     }
 
-    /// Drops the oldest objects until the view weighs at most `weight`.
+    /// Drops the oldest objects until the view's size (values plus per-object overhead) is at most `weight`.
     fn trim(&mut self, weight: usize) {
         let by_age: BTreeSet<(u64, ObjectUuid)> = self.parts.iter().map(|(uuid, part)| (part.stored, *uuid)).collect();
         for (stored, uuid) in by_age {

@@ -1,4 +1,4 @@
-//! The manifest: which range of the change feed each part covers, and what its files hold.
+//! The lake's manifest. It lists the parts (sets of Parquet files), each with its range of the change feed and its contents.
 //!
 //! The manifest is stored in the lake, so it is lost and restored together with the files. If it is missing or invalid, all files
 //! are rewritten.
@@ -34,7 +34,7 @@ pub(super) struct ManifestPart {
     pub(super) number: u64,
     /// The end of the part's feed range, as an opaque cursor. The range starts where the previous part ends.
     pub(super) until: String,
-    /// Fingerprint of the rows of every table but the sightings.
+    /// Fingerprint of this part's rows in all tables except `sightings`.
     pub(super) objects: Option<u64>,
     pub(super) sightings: Option<u64>,
     /// Rows by table. Only these tables have a file.

@@ -215,7 +215,7 @@ impl UpdateRun<'_> {
         state.create_tables(target)?;
         let mut saved = Instant::now();
         for (position, scope, after, until) in pending {
-            // The permit is released before writing, because the target may be slow.
+            // The read permit, which limits concurrent reads, is released before writing, because the target may be slow.
             let permit = self.permit()?;
             let members = self.scanner.scan(after, until, u64::MAX)?.members;
             let rendered = Renderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;

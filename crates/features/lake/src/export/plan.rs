@@ -7,7 +7,7 @@ use super::manifest::ManifestPart;
 use super::scan::{FeedScanner, short_hash};
 use super::threads;
 
-/// Capacity of a part, in units. It bounds memory use, and the time to rewrite a part after a change (about a second).
+/// Capacity of a lake part, in units such as attributes. Bounds memory use, and the time to rewrite a part (about a second).
 pub(super) const PART_WEIGHT: u64 = if cfg!(test) { 100 } else { 100_000 };
 
 /// The objects whose current version was stored in one range of the change feed. A part has at most one file per table.

@@ -1,4 +1,4 @@
-//! Opens the objects of a part, and encodes its files.
+//! Decrypts the objects of one lake part (a range of the change feed), and encodes them as Parquet files.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -14,9 +14,9 @@ use cresset_provenance::catalog::Cursor;
 use super::threads;
 
 const FEED_PAGE: usize = 256;
-/// The fixed weight of an object, added to its number of units.
+/// The fixed size that each object adds to a lake part, on top of its number of units.
 const OBJECT_WEIGHT: u64 = 8;
-/// At most this many of the oldest earlier versions are listed, plus as many of the newest.
+/// Limit on an object's exported earlier versions: this many of the oldest, plus this many of the newest.
 const EARLIER_VERSIONS_MAX: usize = 64;
 
 pub(super) struct ScannedRange {

@@ -16,7 +16,7 @@ use crate::target::LakeTarget;
 /// The result of updating a lake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LakeSummary {
-    /// Row count per table, or the number of leaves for a log export.
+    /// Row count per table, or the number of log entries (leaves) for a log export.
     pub rows: BTreeMap<String, u64>,
     /// Files that this update wrote.
     pub files_written: u64,

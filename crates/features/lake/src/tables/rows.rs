@@ -1,4 +1,4 @@
-//! The rows of one object, from the view that policy allows.
+//! Builds the table rows of one object, from the parts that policy shows to the account.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -32,7 +32,7 @@ pub(crate) struct VersionProvenance {
     pub(crate) number: ObjectVersion,
     /// When it was stored at this hub.
     pub(crate) stored: UnixSeconds,
-    /// `None` if the origin must stay anonymous, because the leaf would reveal it.
+    /// The version's log entry. `None` if the publishing hub must stay anonymous, because the entry would reveal it.
     pub(crate) leaf: Option<LeafProvenance>,
 }
 
@@ -52,9 +52,9 @@ pub(crate) struct ObjectRowBuilder<'a> {
     current: &'a VersionProvenance,
     /// Oldest first.
     earlier: &'a [VersionProvenance],
-    /// The container's marking, which applies to every row.
+    /// The marking of the object as a whole, which applies to every row.
     outer: Marking,
-    /// Caches each marking's merge with the container's marking, and the resulting tags.
+    /// For each unit's marking, caches its merge with the object's marking, and the resulting tags.
     markings: BTreeMap<Marking, (Marking, String)>,
 }
 

@@ -73,7 +73,7 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
     create_folder(parent)?;
     match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
-        // Another lake may share a parent.
+        // The export of another lake may have just created the same parent directory.
         Err(_) if folder.is_dir() => return Ok(()),
         created => created?,
     }

@@ -18,7 +18,7 @@ use crate::error::LakeError;
 
 /// How long a signature is valid: the clock skew that S3 allows.
 const SIGNATURE_S: u64 = 900;
-/// A page of a listing has 1,000 entries.
+/// Maximum size of an S3 response, enough for a listing page of 1,000 entries.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of files in a listing: enough for the tiles of a log with 10^8 leaves.
 const LISTED_MAX: usize = 1_000_000;
@@ -37,7 +37,7 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    /// Nothing is sent yet. Prefix and paths must need no percent-encoding.
+    /// Creates the S3 client without sending a request. The prefix and paths must not need percent-encoding.
     pub(crate) fn new(
         url: &str,
         prefix: &str,

@@ -1,4 +1,4 @@
-//! Collects objects that newly concern constituents into one digest per constituent.
+//! Collects objects that newly match constituents' assets into one summary notification (digest) per constituent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::outbox::{OutboxItem, row};
 
 const POSITION: &str = "position/concerns";
 const LAST_ROUND: &str = "state/concerns";
-/// Objects with an embargo, whose end the change feed does not report.
+/// State key of the objects under embargo, which are polled because the change feed does not report an embargo's end.
 const EMBARGOED: &str = "state/embargoed";
 const OBJECTS_PER_DIGEST: usize = 100;
 /// Limits per round on (account, object) pairs and on feed pages. The rest goes into the next round.

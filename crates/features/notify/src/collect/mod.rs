@@ -58,7 +58,7 @@ async fn arrivals(channel: Arc<Channel>) {
     loop {
         changes.mark_unchanged();
         if !step(&channel, arrivals::collect).await {
-            // The sender of the changes lives as long as the channel.
+            // The watch cannot close, because its sender lives as long as the notification channel.
             let _ = timeout(FEED_PERIOD, changes.changed()).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Collects ongoing conditions. Each is reported once, even across restarts.
+//! Collects ongoing problems, such as overdue alerts or disconnected hubs. Each is reported once, even across restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::channel::Channel;
 use crate::config::NotificationTopic;
 use crate::outbox::{OutboxItem, row};
 
-/// The deadlines that have passed, each with its alert.
+/// State key of the alerts whose acknowledgement deadline has passed, each with that deadline.
 const OVERDUE: &str = "state/overdue";
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Composes digests of the objects that concern a constituent.
+//! Composes digests: summary notifications of the objects that match a constituent's assets.
 
 use cresset_constituents::ConcernItem;
 use cresset_hub::error::ServiceError;

@@ -23,7 +23,7 @@ pub(crate) fn compose(
 ) -> Result<Option<Notice>, ServiceError> {
     let hub = sources.hub.name();
     Ok(match item {
-        // A later version has an item of its own.
+        // Skip a superseded version of the alert, because the newer one has its own outbox item.
         OutboxItem::Alert { id, version } => sources
             .alert(id)?
             .filter(|entry| entry.version == *version)

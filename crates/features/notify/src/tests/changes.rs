@@ -59,8 +59,8 @@ async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
         ("chat", of(&[]), "at least one topic"),
         ("chat", of(&[NotificationTopic::Watch]), "list values"),
         ("chat", Subscription { sectors: vec!["magic".into()], ..of(&[NotificationTopic::Alerts]) }, "unknown sector"),
-        ("chat", of(&[NotificationTopic::EarlyWarning]), "only the configuration file"),
-        ("network", of(&[NotificationTopic::Alerts]), "only the configuration file"),
+        ("chat", of(&[NotificationTopic::EarlyWarning]), "only in the configuration file"),
+        ("network", of(&[NotificationTopic::Alerts]), "only in the configuration file"),
         ("other", of(&[NotificationTopic::Alerts]), "no [[notify]] entry"),
     ] {
         let error = running.notifier.subscribe(name, subscription, &by).unwrap_err().to_string();

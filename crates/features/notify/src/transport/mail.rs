@@ -23,7 +23,7 @@ use super::failure::DeliveryError::{Rejected, Unavailable};
 use crate::config::{ChannelConfig, ConfigError, MailRoute, SmtpSecurity};
 use crate::notice::Notice;
 
-/// For connecting, and for each reply.
+/// Timeout for connecting to the mail server, and for each SMTP reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
 const QUOTE_CHARS_MAX: usize = 200;

@@ -31,7 +31,7 @@ pub struct ActivitySnapshot {
     pub(crate) live: Vec<CountedObject>,
     /// The withdrawn objects, in order of withdrawal.
     pub(crate) withdrawn: Vec<CountedObject>,
-    /// One representative per [class](ObjectStats::class). Queries check these instead of every object, to avoid cache misses.
+    /// One object per [class](ObjectStats::class) of equal hub, format and labels. Queries check only these, which is faster.
     pub(crate) classes: Vec<Arc<ObjectStats>>,
     /// The number of live objects per day and class.
     sizes: BTreeMap<(u64, usize), u64>,
@@ -132,7 +132,7 @@ impl ActivitySnapshot {
         class_of(&self.live, &self.classes, object)
     }
 
-    /// Returns the sorted indices of the objects within `places` that mention the term of `postings` where `audience` may see it.
+    /// Returns the sorted indices, within `places`, of the objects in `postings` whose mention of the term `audience` may see.
     pub(crate) fn holders(
         &self,
         postings: &[Posting],

@@ -45,9 +45,9 @@ pub(crate) struct ObjectStats {
     pub(crate) format: &'static str,
     /// The label of the object as a whole.
     pub(super) tlp: Tlp,
-    /// The object's units grouped by label. The container's label comes first.
+    /// Totals of the object's units, grouped by label. The label of the object as a whole comes first.
     parts: Box<[LabelTotals]>,
-    /// Sorted.
+    /// Keys of the values, campaigns and vulnerabilities that the object mentions, sorted.
     pub(super) terms: Box<[ObjectTerm]>,
     /// Whether some terms were dropped to save memory.
     pub(crate) lacks_terms: bool,

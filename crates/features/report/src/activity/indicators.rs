@@ -10,9 +10,9 @@ use super::fact::{DAY_S, ObjectStats, SharingDelay};
 
 /// The number of seven-day weeks that the metrics cover, ending today.
 pub const WEEKS: usize = 13;
-/// The minimum number of active weeks for tiers 1, 2 and 3.
+/// The minimum number of weeks with shared objects for contribution tiers 1, 2 and 3.
 const TIER_WEEKS: [usize; 3] = [1, 4, 9];
-/// Percentage of withdrawn objects, or of listed indicators, above which a lower tier is suggested.
+/// A lower contribution tier is suggested above this percentage of withdrawn objects, or of indicators on a warning list.
 const FAULTS_PERCENT_MAX: u64 = 10;
 
 /// Participation metrics of all hubs and contributors that shared objects with attribution.
@@ -29,7 +29,7 @@ pub struct Participation {
 /// The metrics of one hub or contributor. Withdrawn objects are counted only in `withdrawn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ParticipationMetrics {
-    /// Objects.
+    /// The number of objects shared.
     pub objects: u64,
     /// Distinct values.
     pub values: u64,
@@ -53,9 +53,9 @@ pub struct ParticipationMetrics {
     pub sectors: BTreeMap<&'static str, u64>,
     /// Objects by label.
     pub labels: BTreeMap<Tlp, u64>,
-    /// From first seen to release.
+    /// Delays from when a value was first seen until its object was shared.
     pub to_release: Option<DelayPercentiles>,
-    /// From awareness to warning.
+    /// Delays from when an alert's sender became aware until the alert arrived.
     pub to_warning: Option<DelayPercentiles>,
     /// Organisations that created the objects.
     pub contributors: u64,
@@ -85,7 +85,7 @@ struct MetricsAccumulator<'f> {
 }
 
 impl Participation {
-    /// `facts` must be sorted by time. Facts before the first week only mark their values as already reported.
+    /// Computes the metrics from `facts`, sorted by time. Objects before the first week only mark their values as known.
     pub(super) fn of(facts: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
         let mut known = HashSet::new();
         let mut hubs = BTreeMap::<_, MetricsAccumulator<'_>>::new();

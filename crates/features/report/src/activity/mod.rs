@@ -27,7 +27,7 @@ pub use counts::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 pub use fact::DAY_S;
 use tally::ActivityTally;
 
-/// The output type of counts and reports.
+/// The kind of output that policy is asked to allow for counts and reports.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None);
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
@@ -37,14 +37,14 @@ const AGE_MAX: Duration = Duration::from_secs(300);
 const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of tallies, one per kind of viewer.
+/// Maximum number of tallies (running sharing statistics), one per group of viewers with equal access.
 const VIEWERS_MAX: usize = 8;
 /// Polling interval while waiting for a free tally slot.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 /// Unused tallies are dropped after this time, which is longer than the interval of a weekly report.
 const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
 
-/// The tallies of all viewers.
+/// Maintains sharing statistics: one tally for each group of viewers with equal access.
 pub struct ActivityTracker {
     context: GatewayContext,
     /// Viewers with their last use time, least recently used first.
@@ -130,7 +130,7 @@ impl ActivityTracker {
         self.viewer(principal).unwrap().tally.clone().lock_owned().await
     }
 
-    /// `None` if there is no room for another tally at the moment.
+    /// Finds or creates the principal's tally. Returns `None` if all tally slots are currently in use.
     fn viewer(&self, principal: Principal) -> Option<Arc<ViewerTally>> {
         let client = Client { cleared: false, ..principal.client };
         let is_alone = client.kind == ClientKind::Constituent || principal.assets.is_some();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::fact::ObjectStats;
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind};
 
-/// Terms that are sorted at a time: 64 MiB.
+/// Number of terms sorted in one pass, which takes 64 MiB of memory.
 const PASS_TERMS: usize = 4 << 20;
 
 #[derive(Clone, Copy)]

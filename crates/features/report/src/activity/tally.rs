@@ -23,7 +23,7 @@ const TERMS_MAX: usize = 16 << 20;
 
 #[derive(Default)]
 pub(super) struct ActivityTally {
-    /// Shared with finished snapshots.
+    /// Per-object statistics, in `Arc`s so that finished snapshots can share them.
     facts: BTreeMap<ObjectUuid, Arc<ObjectStats>>,
     /// Interned, because a million objects have only a few hundred sources.
     sources: HashSet<Arc<ObjectAttribution>>,
@@ -33,7 +33,7 @@ pub(super) struct ActivityTally {
     sampling: u32,
     values: usize,
     terms: usize,
-    /// The checkpoint that the facts reflect, and the day of the last snapshot.
+    /// The reader's checkpoint at the last update, and the day of the last snapshot.
     state: Option<(ReadCheckpoint, u64)>,
 }
 
@@ -127,7 +127,7 @@ impl ActivityTally {
             fact.went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };
             self.unsettled.extend(fact.went_to_all.is_none().then_some(uuid));
         }
-        // Reuse an unchanged fact. The last snapshot also holds it, so a full reread would otherwise double memory use.
+        // Reuse unchanged statistics. The last snapshot also holds them, so a full reread would otherwise double memory use.
         let state = |fact: &ObjectStats| (fact.stamp, fact.withdrawn, fact.went_to_all);
         let unchanged = known.filter(|known| state(known) == state(&fact) && known.consumers == fact.consumers);
         let is_changed = unchanged.is_none();

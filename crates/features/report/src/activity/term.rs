@@ -21,7 +21,7 @@ pub(crate) enum TermKeyKind {
     Vulnerability,
 }
 
-/// The kind plus 54 bits: a hash, or for a vulnerability the year and number of its CVE id.
+/// A term's kind, packed with 54 bits that identify it: a hash, or for a vulnerability the year and number of its CVE id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ActivityTermKey(pub(crate) u64);
 
@@ -36,7 +36,7 @@ impl ActivityTermKey {
         values.map(|value| (Self::new(TermKeyKind::Value, hash(value)), value))
     }
 
-    /// `None` for techniques and products, which unrelated campaigns share.
+    /// Returns the topic's key, or `None` for techniques and products, which unrelated campaigns also share.
     pub(crate) fn of_topic(topic: &Topic) -> Option<Self> {
         match topic.kind {
             TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => {

@@ -96,7 +96,7 @@ async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, 
     draw(&reports, can_release, &viewer, form).await
 }
 
-/// Makes the plan that a person then reads and confirms, as for any release.
+/// Plans the report's release to other hubs. A person then reviews and confirms the plan, as for any release.
 async fn share(planner: Planner, viewer: &Viewer, report: Report) -> Result<Result<String, ServiceError>, PageError> {
     let document = report.event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
     viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await

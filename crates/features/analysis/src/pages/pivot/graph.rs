@@ -15,11 +15,11 @@ const FEATURES_MAX: usize = 8;
 /// Height of a row, and the room for the headings above, in pixels.
 const ROW: usize = 38;
 const TOP: usize = 24;
-/// Characters that fit into a box where the graph is narrowest.
+/// Maximum label length that fits into a node's box at the graph's minimum width.
 const FEATURE_CHARS: usize = 33;
 const TITLE_CHARS: usize = 39;
 
-/// The object, what it shares, and the objects that share it, in three columns.
+/// A three-column graph: an object, its values and techniques, and the other objects that contain them.
 pub(super) struct RelatedGraph {
     pub(super) height: usize,
     /// The y coordinate of the subject object.
@@ -31,7 +31,6 @@ pub(super) struct RelatedGraph {
 }
 
 pub(super) struct RelatedGraphNode {
-    /// The y coordinate of the node's centre.
     pub(super) y: usize,
     pub(super) class: &'static str,
     pub(super) label: String,
@@ -60,7 +59,7 @@ impl RelatedGraph {
     pub(super) fn new(page: &Page, answer: &RelatedObjects) -> Self {
         let hits = answer.related.get(..OBJECTS_MAX).unwrap_or(&answer.related);
         let holders = |reason: &Mention| hits.iter().filter(|hit| hit.reasons.contains(reason)).count();
-        // Pick every object's best reason before any second-best one, so that each object has an edge.
+        // Pick each object's rarest shared feature before any second one, so that every object has an edge.
         let mut chosen: Vec<&Mention> = Vec::new();
         for reason in (0..FEATURES_MAX).flat_map(|rank| hits.iter().filter_map(move |hit| hit.reasons.get(rank))) {
             if chosen.len() < FEATURES_MAX && !chosen.contains(&reason) {

@@ -72,7 +72,7 @@ async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> P
 
 async fn download(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
     let counted = activity.counted(viewer.account.principal()).await?.ok_or_else(|| {
-        PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The indicators are being counted.")
+        PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The participation metrics are still being counted.")
             .hint("Try again in a minute.")
     })?;
     let (hubs, contributors) = rows(&viewer.context().hub, &counted.participation);

@@ -8,7 +8,7 @@ pub(super) struct ParticipationRow {
     pub(super) country: String,
     pub(super) domain: String,
     pub(super) contributor: Option<String>,
-    /// The hub's tier in the roster.
+    /// The hub's contribution tier in the roster.
     pub(super) tier: u8,
     pub(super) figures: ParticipationMetrics,
 }
