@@ -171,7 +171,6 @@ fn shared_path(unit: &Unit) -> &[PathStep] {
     shared.unwrap_or_default()
 }
 
-/// Formats a path, such as `remediations[0].details`.
 fn path(steps: &[PathStep]) -> String {
     let step = |step: &PathStep| match step {
         PathStep::Key(key) => format!(".{}", beginning(key, NAME_CHARS_MAX)),

@@ -47,7 +47,6 @@ impl ChannelSlot {
 
     /// Stores and applies a subscription override. `None` restores the configured subscription. Blocking.
     pub(crate) fn replace(&self, stored: Option<SubscriptionOverride>) -> Result<(), SubscribeError> {
-        // Serialising strings and numbers cannot fail.
         let row = stored.as_ref().map(|stored| serde_json::to_vec(stored).unwrap_or_default());
         let (config, change) = match stored {
             Some(stored) => (self.configured.subscribed_to(stored.subscription)?, Some(stored.change)),

@@ -51,7 +51,6 @@ impl Report {
         let mut section = |heading: &str, lines: Vec<String>, absence: &str| {
             let body = if lines.is_empty() { absence.to_owned() } else { format!("- {}", lines.join("\n- ")) };
             if !body.is_empty() {
-                // Writing to a string cannot fail.
                 let _ = write!(out, "\n## {heading}\n\n{body}\n");
             }
         };

@@ -28,7 +28,6 @@ pub(super) struct Cooccurrences {
     values: CooccurrenceCounts<Observable>,
     topics: CooccurrenceCounts<Topic>,
     units: usize,
-    /// The number of objects read.
     pub(super) objects: usize,
     /// For a topic, its spelling in the newest object: `APT28`, even if the user typed `apt28`.
     pub(super) spelling: Option<String>,

@@ -47,7 +47,6 @@ struct AccountPage {
     id: String,
     assets: usize,
     rows: Vec<(ObjectHead, ReasonsCell)>,
-    /// The cursor of the next page.
     older: Option<String>,
 }
 

@@ -87,7 +87,6 @@ impl LakeState {
         others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete(target, file))
     }
 
-    /// Writes each table's empty placeholder file, if missing.
     pub(super) fn create_tables(&mut self, target: &dyn LakeTarget) -> Result<(), LakeError> {
         for table in Table::ALL {
             if !self.files.contains(&(table, EMPTY)) {

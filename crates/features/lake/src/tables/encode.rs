@@ -68,7 +68,6 @@ impl PartFiles {
         RowBatch { files: self, groups: BTreeMap::new() }
     }
 
-    /// Each table's file and its number of rows.
     pub(crate) fn finish(self) -> Result<BTreeMap<Table, (Vec<u8>, u64)>> {
         let files = self.0.into_inner().into_iter();
         files.map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows)))).collect()

@@ -182,7 +182,6 @@ fn body_of(verb: Verb, response: OutboundResponse) -> Result<Vec<u8>, LakeError>
     })
 }
 
-/// Returns the text of the first XML element called `name`.
 fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }

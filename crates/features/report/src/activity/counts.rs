@@ -41,7 +41,6 @@ pub struct ActivitySnapshot {
 
 pub(crate) struct CountedObject {
     pub(crate) fact: Arc<ObjectStats>,
-    /// The index of the object's class.
     pub(crate) class: usize,
     pub(crate) id: u64,
 }

@@ -158,7 +158,6 @@ impl TextSearchPage {
         CONDITIONS.into_iter().map(|name| (name, self.form.text(name))).filter(|(_, value)| !value.is_empty()).collect()
     }
 
-    /// Whether no search has been submitted yet.
     fn is_start(&self) -> bool {
         self.conditions().is_empty()
     }
