@@ -66,7 +66,7 @@ impl fmt::Debug for DataKey {
     }
 }
 
-/// Wraps a secret under a 32-byte key that is held in software (a token wraps by itself).
+/// Encrypts a secret under a 32-byte key held in software. A PKCS#11 token does its own wrapping instead.
 ///
 /// # Errors
 /// [`AtRestError::Randomness`].
@@ -82,7 +82,7 @@ pub fn unwrap(key: &[u8; 32], context: &[u8], wrapped: &[u8]) -> Result<Zeroizin
     decrypt(key, domain::KEY_WRAP, context, wrapped)
 }
 
-/// Encrypts one zero block under a zero nonce, for the self-test.
+/// Encrypts one zero block under a zero nonce, for the known-answer self-test.
 pub(crate) fn known_answer(key: &DataKey) -> Option<Vec<u8>> {
     let mut block = [0; 16];
     let nonce = Nonce::assume_unique_for_key([0; NONCE_BYTES]);

@@ -106,13 +106,13 @@ pub enum GroupError {
     #[error(transparent)]
     Fault(#[from] GroupDocumentError),
     /// A stanza cannot be encrypted or decrypted.
-    #[error("group stanza: {0}")]
+    #[error("cannot encrypt or decrypt the key of a sharing group document: {0}")]
     Hpke(#[from] HpkeError),
     /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
     /// The roster has no stanza for this recipient.
-    #[error("this roster has no stanza for the recipient")]
+    #[error("the roster's sharing group document has no encrypted key for this recipient")]
     NoStanza,
     /// Encryption failed inside the library.
     #[error("the group document cannot be encrypted")]

@@ -13,7 +13,7 @@ use super::open::{CheckedEnvelope, OpenedEnvelope};
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ComplaintFinding<R> {
-    /// The key is not the one that the header commits to: no evidence of anything.
+    /// The revealed key does not match the header's key commitment, so the complaint proves nothing.
     NoEvidence,
     /// The key matches the commitment, but decryption fails.
     Undecryptable,

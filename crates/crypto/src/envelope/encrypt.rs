@@ -25,7 +25,7 @@ use crate::random::random_secret;
 /// The content of an envelope to encrypt, and the log that will record it.
 #[derive(Clone, Copy)]
 pub struct EnvelopeDraft<'a> {
-    /// Consortium.
+    /// The sender's consortium.
     pub consortium: &'a ConsortiumId,
     /// The origin's log.
     pub log: &'a LogId,
@@ -42,9 +42,9 @@ pub struct EnvelopeDraft<'a> {
 pub struct Recipient<'a> {
     /// The hub.
     pub hub: HubId,
-    /// Its encryption key of the period.
+    /// The hub's public encryption key for the key period in use.
     pub key: &'a EncryptionPublicKey,
-    /// Whether it is in the audience. A suspended hub is not.
+    /// Whether the hub may decrypt the envelope. False for a suspended hub.
     pub member: bool,
 }
 
@@ -68,7 +68,7 @@ pub enum DirectRecipients<'a> {
     Named(&'a [EncryptionPublicKey]),
 }
 
-/// Encrypts a view under an audience key and writes the body.
+/// Encrypts a per-recipient view of an object under the key that its audience shares, and writes the envelope body.
 ///
 /// # Errors
 /// [`EncryptError`]. Discard any partial output.
@@ -81,7 +81,7 @@ pub fn encrypt_for_audience(
     encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| Ok(Vec::new()))
 }
 
-/// Writes a key grant: the audience key encrypted to each member, and the grant's share encrypted under that key.
+/// Writes a key grant: an envelope that delivers a new audience key to each member, with its log record encrypted under that key.
 ///
 /// `draft.opening.share` is the encoded [`KeyGrantShare`]; `recipients` holds every active hub in ascending id.
 ///

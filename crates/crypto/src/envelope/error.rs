@@ -23,11 +23,11 @@ pub enum EncryptError {
     /// Recipients not in strictly ascending hub id.
     #[error("recipients are not sorted by hub id")]
     Order,
-    /// The grant's share does not match its header or recipients.
-    #[error("the grant's share does not match its header or recipients")]
+    /// The key grant's log record does not match its header or recipients.
+    #[error("the key grant's record does not match its header or recipients")]
     GrantShare,
-    /// The grant's share cannot be decoded.
-    #[error("share of the grant cannot be decoded")]
+    /// The key grant's log record cannot be decoded.
+    #[error("cannot decode the key grant's record")]
     Codec(#[from] CodecError),
     /// A grant carries nothing but its record.
     #[error("a key grant must not have a payload")]
@@ -72,7 +72,7 @@ impl From<io::Error> for EncryptError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Unknown suite, or a header that the leaf does not bind.
+    /// The cipher suite is unknown, or the header's digest differs from the one in the log leaf.
     #[error("invalid envelope header")]
     Header(#[from] HeaderError),
     /// The body does not match the header.
@@ -90,22 +90,22 @@ pub enum OpenError {
     /// This hub is not among the recipients.
     #[error("not addressed to this hub")]
     NotAddressed,
-    /// The number of stanzas is not the number of active hubs.
-    #[error("expected one stanza for each of {hubs} active hubs, found {found}")]
+    /// The number of stanzas (per-recipient encrypted keys) differs from the number of active hubs.
+    #[error("expected one encrypted key for each of {hubs} active hubs, found {found}")]
     StanzaCount {
         /// Stanzas in the envelope.
         found: u16,
         /// Active hubs in the roster version.
         hubs: usize,
     },
-    /// The stanza does not open with this key.
-    #[error("cannot decrypt the stanza with this key")]
+    /// This hub's private key does not decrypt its stanza (its copy of the envelope key).
+    #[error("cannot decrypt the recipient's copy of the envelope key with this private key")]
     Stanza,
     /// The granted key does not have the audience id of the header.
     #[error("granted key does not match the audience id")]
     GrantedKey,
-    /// The share of the grant contradicts its header.
-    #[error("share of the grant contradicts its header")]
+    /// The key grant's log record contradicts its envelope header.
+    #[error("the key grant's record contradicts its envelope header")]
     GrantShare,
     /// A grant that carries more than its record.
     #[error("a key grant must not have a payload")]

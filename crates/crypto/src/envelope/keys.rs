@@ -23,7 +23,7 @@ pub struct AudienceKey {
 }
 
 impl AudienceKey {
-    /// A new key for the grant with this serial.
+    /// Generates a random audience key for the key grant with this serial number.
     pub fn generate(consortium: &ConsortiumId, log: &LogId, serial: GrantSerial) -> Result<Self, KeyDerivationError> {
         Self::from_key(random_secret()?, consortium, log, serial)
     }

@@ -21,9 +21,9 @@ use crate::kem::{EncryptionKeyPair, open_stanza};
 
 /// The content of an envelope, whose record has been checked against the leaf's commitment.
 pub struct OpenedEnvelope<R> {
-    /// Opening of the leaf.
+    /// The commitment opening, which reveals the record that the log leaf commits to.
     pub opening: Opening,
-    /// The view.
+    /// The decrypted content: this audience's view of the object.
     pub payload: PayloadReader<R>,
 }
 
@@ -34,7 +34,7 @@ pub struct OpenedGrant {
     pub audience: AudienceKey,
     /// The origin's description of the audience.
     pub share: KeyGrantShare,
-    /// Opening of the KEYGRANT leaf.
+    /// The commitment opening of the KEYGRANT log leaf.
     pub opening: Opening,
 }
 
@@ -218,7 +218,7 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
         Stanza::try_from(stanza).map_err(|_| OpenError::Stanza)
     }
 
-    /// Bounded by `STANZAS_MAX` decapsulations.
+    /// Tries to decrypt each stanza (encrypted key) in turn, which costs at most `STANZAS_MAX` decapsulations.
     fn search(&self, pair: &EncryptionKeyPair, context: &[u8]) -> Result<Zeroizing<[u8; 32]>, OpenError> {
         let stanzas = self.stanza_block.chunks_exact(STANZA_BYTES).filter_map(|bytes| Stanza::try_from(bytes).ok());
         let mut opened = stanzas.filter_map(|stanza| decrypt_own_stanza(pair, context, &stanza).ok());
