@@ -98,7 +98,7 @@ fn a_proof_is_good_for_one_object_and_one_receiver() {
     let shared = bridge.share(FI, Tlp::Green);
     let proof = bridge.send(&shared);
     bridge.import(BRIDGE, ObjectUuid([7; 16]), Tlp::Green, &proof);
-    expect(&south(&mut bridge, BRIDGE), Verdict::Invalid, "the origin published another object");
+    expect(&south(&mut bridge, BRIDGE), Verdict::Invalid, "the origin proof is for a different object");
 
     let mut bridge = Bridge::build_with(|_, inward| inward.hub = hub_id(2));
     let own = bridge.share(BRIDGE, Tlp::Green);

@@ -35,13 +35,13 @@ pub struct FileNumberRange {
 pub(crate) struct Manifest {
     #[n(0)]
     pub(crate) consortium: ConsortiumId,
-    /// The version in force at the sender.
+    /// The roster version in force at the sender.
     #[n(1)]
     pub(crate) roster: RosterVersion,
     /// Digests of the roster versions included in the file.
     #[n(2)]
     pub(crate) rosters: Vec<RosterDigest>,
-    /// The audit part of each record.
+    /// The audit part (item list and salt seed) of each of the file's log records.
     #[n(3)]
     pub(crate) records: Vec<TransferAudit>,
     /// Withdrawals that were items of earlier files.

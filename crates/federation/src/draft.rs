@@ -41,7 +41,7 @@ const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
 /// Upper bound on an audit part's size beyond its items.
 const AUDIT_OVERHEAD_BYTES: usize = 64;
 
-/// A file that is being filled. One that stays empty is a heartbeat.
+/// An outgoing transfer file under construction. An empty file is sent as a sign of life.
 #[derive(Default)]
 pub struct TransferDraft {
     rosters: Vec<Arc<VerifiedRoster>>,
@@ -97,7 +97,7 @@ impl TransferDraft {
     /// Whether the file has room for an object of this length. The first object may exceed the usual size limit of a file.
     pub fn has_room_for(&self, view_len: usize) -> bool {
         let max = if self.objects.is_empty() { OBJECT_BYTES_MAX } else { FILE_BYTES_CLOSED };
-        // One log is the sender's own.
+        // Reserve one of the file's log checkpoints for the sender's own log.
         self.has_room_for_item() && self.origin_logs.len() + 1 < FILE_LOGS_MAX && self.bytes + view_len as u64 <= max
     }
 
@@ -149,7 +149,7 @@ impl TransferDraft {
         Ok(())
     }
 
-    /// Adds a withdrawal that no earlier file had. It becomes an item of a record.
+    /// Adds a withdrawal that is sent for the first time, and is therefore listed in the file's log record.
     ///
     /// # Errors
     /// [`DraftError::Full`].
@@ -168,7 +168,7 @@ impl TransferDraft {
         self.repeated.len() - before
     }
 
-    /// Sets the blind withdrawals: the first [`FILE_BLIND_WITHDRAWALS_MAX`] of these.
+    /// Sets the withdrawals that identify objects only by digest, keeping the first [`FILE_BLIND_WITHDRAWALS_MAX`].
     pub fn set_blind_withdrawals(&mut self, withdrawals: &[BlindWithdrawal]) {
         self.blind_withdrawals = withdrawals.iter().take(FILE_BLIND_WITHDRAWALS_MAX).copied().collect();
     }
@@ -360,7 +360,7 @@ pub enum DraftError {
     #[error("the object, its marking or the proof of its origin is too large for a transfer")]
     Object,
     /// The share is malformed, or the origin's share describes a different object.
-    #[error("the object's share is malformed or differs from its origin's")]
+    #[error("the object's publication record is malformed or differs from the one that its origin logged")]
     Share,
     /// The rosters exceed the size limit of a file.
     #[error("the roster versions total {0} bytes, but the limit for a file is {OBJECT_BYTES_MAX}")]

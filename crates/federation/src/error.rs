@@ -72,7 +72,7 @@ pub enum FileErrorKind {
     Foreign,
     /// Quarantine the file.
     TooLarge,
-    /// Keep it, and try again when the partner's chain has grown or time has passed.
+    /// Keep the file, and retry later or when more versions of the partner's roster have arrived.
     MissingRoster,
     /// Stop the import.
     TwoHistories,
@@ -136,7 +136,7 @@ impl Diagnostic for FileError {
             Self::Foreign(_) => {
                 "check that the directory gets this partner's files only, and the partner's entry in the roster"
             }
-            Self::TooLarge { .. } => "no hub writes such a file; find out who put it there",
+            Self::TooLarge { .. } => "no hub writes a file this large; find out who put it there",
             Self::MissingRoster(_) => {
                 "wait for the sender's next copy of its roster, or ask it to run `cresset transfer resend`"
             }
@@ -206,7 +206,7 @@ pub enum ForeignFileError {
     /// Its sender logged it for another hub.
     #[error("it was written for hub {} of consortium {}", .0.hub, .0.consortium)]
     Receiver(ReceivingHub),
-    /// The two ends disagree about the link.
+    /// Sender and receiver disagree on whether the link is a bridge or an air gap.
     #[error("its link type ({0}) differs from the one in our roster")]
     Link(PartnerLinkKind),
     /// Its sender is not active, has the wrong role, or is not the one that our roster names.

@@ -1,4 +1,4 @@
-//! Opened leaves and signed checkpoints of another consortium's logs.
+//! Verifies that a record is in another consortium's log, using an inclusion proof and a signed checkpoint.
 
 use cresset_protocol::ids::{ConsortiumId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::checkpoint::{NoteError, Origin, SignedCheckpoint};
@@ -12,7 +12,7 @@ use cresset_protocol::signing::{LogKeys, SignatureVerifier};
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-/// A leaf with its position in a log and its opening.
+/// A log leaf with its position and its commitment opening, which reveals the record.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LoggedLeaf {

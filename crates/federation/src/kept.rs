@@ -5,7 +5,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use minicbor::Decode;
 use minicbor::bytes::ByteVec;
 
-/// Key of the share in the map of a decision table.
+/// The CBOR map key under which a RELEASE decision table stores an imported object's metadata.
 const EXTENSION_KEY: u64 = 1001;
 
 #[derive(Decode)]

@@ -25,7 +25,7 @@ pub const FILE_ITEMS_MAX: usize = 10_000;
 pub const FILE_RECORDS_MAX: usize = 256;
 /// Maximum number of earlier withdrawals that a file repeats.
 pub const FILE_REPEATS_MAX: usize = 1 << 18;
-/// Maximum number of blind withdrawals in a file.
+/// Maximum number of blind withdrawals (which identify objects only by digest) in a file.
 pub const FILE_BLIND_WITHDRAWALS_MAX: usize = 1 << 17;
 /// Maximum number of suspension statements in a file.
 pub const FILE_SUSPENSIONS_MAX: usize = 64;

@@ -41,7 +41,7 @@ pub struct VerifiedOrigin {
     pub jurisdiction: Country,
     /// Its DNS name.
     pub domain: String,
-    /// Log and hash of its leaf, as `parents` names them.
+    /// The log and hash of the origin's leaf, as listed in the `parents` of the importer's PUBLISH record.
     pub leaf: ParentRef,
     /// Index of that leaf.
     pub index: LeafIndex,
@@ -67,7 +67,7 @@ impl OriginProof {
         Ok(codec::decode(bytes, ORIGIN_PROOF_BYTES_MAX)?)
     }
 
-    /// The proof in a share, if it has one.
+    /// Extracts the origin proof from a PUBLISH record, if it has one.
     ///
     /// # Errors
     /// As [`OriginProof::decode`].
@@ -85,7 +85,7 @@ impl OriginProof {
         self.included.logged.reference()
     }
 
-    /// The importer's share with this proof, and with the origin's leaf as its only parent.
+    /// Adds this proof to the importer's PUBLISH record, and makes the origin's leaf its only parent.
     ///
     /// # Errors
     /// [`OriginError::NoRoom`].
@@ -101,7 +101,7 @@ impl OriginProof {
     /// Verifies that a hub of the partner's chain logged the object that `share` describes.
     ///
     /// # Errors
-    /// The first check of 18.3 that fails.
+    /// The first failed check of section 18.3 of the specification.
     pub fn verify(
         &self,
         share: &PublishShare,
@@ -182,10 +182,10 @@ pub enum OriginError {
     #[error("the leaf in the origin proof does not show that its hub published the object")]
     NoOrigin,
     /// UUID, version, root, padded count or media type differ.
-    #[error("the origin published another object, version or root")]
+    #[error("the origin proof is for a different object, version or Merkle root")]
     OtherObject,
     /// Marking and proof together are too large.
-    #[error("the share is {0} bytes long with its origin proof, but the limit is {SHARE_BYTES_MAX}")]
+    #[error("the publication record is {0} bytes long with its origin proof, but the limit is {SHARE_BYTES_MAX}")]
     NoRoom(usize),
 }
 

@@ -141,7 +141,7 @@ pub enum TransferDenial {
         /// The ceiling.
         ceiling: Tlp,
     },
-    /// Ids of hubs and groups mean nothing across a bridge.
+    /// The marking names hubs or sharing groups, whose ids have no meaning in the other consortium.
     #[error("its marking names hubs or groups of another consortium")]
     NamesMembers,
     /// The object was itself imported, and a bridge allows only one hop.
@@ -160,7 +160,7 @@ impl Partners {
     /// A list from entries in any order.
     ///
     /// # Errors
-    /// The first rule of 18.1 that is broken.
+    /// The first violated rule of section 18.1 of the specification.
     pub fn new(mut partners: Vec<Partner>) -> Result<Self, PartnersError> {
         partners.sort_by(|a, b| a.name.cmp(&b.name));
         Self::checked(partners)
@@ -301,7 +301,7 @@ pub enum PartnersError {
     /// Two entries for one consortium.
     #[error("consortium {0} is listed as a partner twice")]
     Twice(ConsortiumId),
-    /// A ceiling above what the link allows.
+    /// The partner's TLP ceiling is higher than its kind of link allows.
     #[error("the ceiling of partner `{name}` is above {}, the highest for its {link}", .link.ceiling_max())]
     Ceiling {
         /// The partner.

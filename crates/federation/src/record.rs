@@ -37,7 +37,7 @@ pub struct ReceivingHub {
     pub hub: HubId,
 }
 
-/// Share of a Transfer record. The records of one file differ in `part` and `root` only.
+/// The part of a Transfer record that may be disclosed. The records of one file differ only in `part` and `root`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct TransferShare {
@@ -150,7 +150,7 @@ pub struct Withdrawal {
     /// The highest version that is withdrawn.
     #[n(1)]
     pub version: ObjectVersion,
-    /// The class.
+    /// The reason for the withdrawal.
     #[n(2)]
     pub class: WithdrawCode,
 }
@@ -169,7 +169,7 @@ pub struct TransferAudit {
     /// Seed of the salts.
     #[n(0)]
     pub seed: Blinding,
-    /// The items; none in a heartbeat.
+    /// The transferred objects and withdrawals. Empty if the file is only a sign of life.
     #[n(1)]
     pub items: Vec<TransferItem>,
 }

@@ -43,7 +43,7 @@ pub struct ImportContext<'a> {
     pub partner: &'a Partner,
     /// The partner's roster chain, or `None` before the first import.
     pub chain: Option<&'a RosterChain>,
-    /// The heads of the partner's logs.
+    /// The latest known checkpoint of each of the partner's logs.
     pub heads: &'a PartnerLogHeads,
     /// The current time.
     pub now: UnixSeconds,
@@ -75,13 +75,13 @@ pub struct Transfer {
     pub digest: [u8; 32],
     /// Earlier files that are no longer needed.
     pub fills: Option<FileNumberRange>,
-    /// The partner's chain with what the file added.
+    /// The partner's roster chain, including any versions that this file added.
     pub chain: RosterChain,
     /// Whether the file extended the chain. If so, the caller must store it.
     pub chain_changed: bool,
     /// The sender's current roster version, if it is unknown here. Verification succeeded without it.
     pub missing_roster: Option<RosterVersion>,
-    /// The heads to store.
+    /// The updated checkpoints of the partner's logs, which the caller must store.
     pub heads: PartnerLogHeads,
     /// New and repeated withdrawals. Apply them before the objects.
     pub withdrawals: Vec<Withdrawal>,
@@ -136,7 +136,7 @@ impl std::fmt::Debug for TransferredObject {
 /// Decrypts and verifies a file. Its views are then in memory: at most 64 MiB, or one object.
 ///
 /// # Errors
-/// The first check of 18.8 that fails.
+/// The first failed check of section 18.8 of the specification.
 pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &ImportContext<'_>) -> Result<Transfer, FileError> {
     verify_plaintext(DecryptingReader::open(file, key)?, &key.receiver, known)
 }
@@ -352,8 +352,8 @@ fn read_object(
     (record, proven): (&LeafWithProof, &ProvenItem),
     logs: &FileCheckpoints<'_>,
 ) -> Result<TransferredObject, FileError> {
-    let front: ObjectPreamble = parts.item("an object's share", OBJECT_FRONT_BYTES_MAX)?;
-    let view = parts.bytes("an object's view", OBJECT_BYTES_MAX as usize)?;
+    let front: ObjectPreamble = parts.item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
+    let view = parts.bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
     let is_logged = view_digest(&front.share, &view) == item.view
         && front.origin.as_ref().map(|origin| origin.logged.reference()) == item.origin;
     let is_bare = |share: &PublishShare| share.parents.is_none() && share.origin_proof.is_none();
@@ -365,7 +365,7 @@ fn read_object(
         None => (record.clone(), Some(proven.clone())),
     };
     let origin_len = included.logged.opening.share.len() as u64;
-    FileError::at_most("bytes of an origin's share", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
+    FileError::at_most("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
     let (signed, note) = logs.of(&included.logged.log)?;
     let origin = origin_of(&share, signed, &included, proven.as_ref())
         .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
