@@ -1,4 +1,4 @@
-//! Walking DER without re-encoding it. Signatures cover the bytes as they came, and authorities do not sort their sets.
+//! Reads DER without re-encoding it: signatures cover the original bytes, and time-stamp authorities do not sort their SETs.
 
 use der::asn1::{AnyRef, ObjectIdentifier};
 use der::{Decode, Encode, Reader, SliceReader, Tag, TagNumber, Tagged};

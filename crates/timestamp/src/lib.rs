@@ -24,7 +24,7 @@ use crate::signature::{SHA_256, Signer};
 pub const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Longest quote of an authority's reason for a refusal.
 const REASON_CHARS_MAX: usize = 200;
-/// The directory of a bundle that holds the responses.
+/// The directory in an audit bundle that holds the time-stamp responses.
 pub const DIRECTORY: &str = "timestamps";
 
 /// The path of a checkpoint's time-stamp response in an audit bundle.
@@ -121,7 +121,7 @@ fn check_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
     Err(TimestampError::Refused { status, reason })
 }
 
-/// RFC 3161 allows fractions of a second, which the profile of RFC 5280 that `der` reads does not.
+/// Parses a time and drops fractions of a second, which RFC 3161 allows but the `der` crate rejects.
 fn whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
     let digits = time.value().strip_suffix(b"Z").and_then(|text| text.split(|byte| *byte == b'.').next());
     let text = [digits.ok_or(TimestampError::Malformed)?, b"Z"].concat();
@@ -150,7 +150,7 @@ pub enum TimestampError {
     /// The message imprint does not match the checkpoint.
     #[error("its message imprint does not match this checkpoint")]
     OtherData,
-    /// No path to a given authority.
+    /// No certificate chain leads from the signer to a trusted authority.
     #[error("its signer is not certified for time stamps by the given authority ({0})")]
     Untrusted(String),
 }
