@@ -320,7 +320,7 @@ impl<'a> CborValidator<'a> {
     fn map(&mut self, entries: u64, depth: usize, keep: bool) -> Result<(), CodecError> {
         let mut last_key = None;
         let mut kept_entries = 0u64;
-        // The head counts the kept entries only, so the body is gathered first.
+        // The map's length must exclude stripped entries, so collect the entries before writing it.
         let outer = self.out.as_mut().map(std::mem::take);
         for _ in 0..entries {
             let key_start = self.at;

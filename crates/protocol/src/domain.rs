@@ -34,7 +34,7 @@ domains! {
     OFFICER = "officer";
     /// Commitment to a group document.
     GROUP = "group";
-    /// HPKE info of a group document's stanza.
+    /// HPKE info for encrypting the key of a sharing group document to one recipient.
     GROUP_STANZA = "group-stanza";
     /// Digest of an enrolment request.
     ENROLMENT = "enrolment";
@@ -44,7 +44,7 @@ domains! {
     ASSOCIATE = "associate";
     /// Digest of an enrolled hub's request for new keys.
     RENEWAL = "renewal";
-    /// HPKE info of encryption keys that go to a hub's own recovery key.
+    /// HPKE info for backing up a hub's encryption keys under its offline recovery key.
     RECOVERY = "recovery";
     /// An officer's approval of an enrolment request.
     APPROVAL = "approval";
@@ -60,11 +60,11 @@ domains! {
     LOG = "log";
     /// Commitment C of a leaf.
     COMMITMENT = "commitment";
-    /// Root over the heads of all other logs (X of a HEADS leaf).
+    /// Merkle root over the heads of all other logs, stored in the binding field of a HEADS leaf.
     HEADS = "heads";
-    /// Root over the salted statements of a slot.
+    /// Merkle root over a hub's salted statements (such as receipts) of one time slot.
     SLOT = "slot";
-    /// Digest of an envelope header (X of a leaf).
+    /// Digest of an envelope header, stored in the binding field of its log leaf.
     ENVELOPE = "envelope";
     /// Salt of an envelope.
     SALT = "salt";
@@ -84,7 +84,7 @@ domains! {
     ATTRIBUTE = "attribute";
     /// Attribute salts from the version's seed.
     ATTRIBUTE_SALT = "attribute-salt";
-    /// Digest of native bytes (leaf 0 of an attribute tree).
+    /// Digest of an object's original document (leaf 0 of its attribute tree).
     NATIVE = "native";
     /// Hello signature inside the transport upgrade.
     HELLO = "hello";
@@ -94,7 +94,7 @@ domains! {
     DECISION = "decision";
     /// Digest of a release as it was planned.
     PLAN = "plan";
-    /// Blinded commitment of a plan to its document.
+    /// Blinded commitment that ties a release plan to the document being released.
     PLAN_CONTENT = "plan-content";
     /// Digest of a plan file.
     PLAN_FILE = "plan-file";
@@ -108,9 +108,9 @@ domains! {
     KEY_WRAP = "key-wrap";
     /// MAC that pseudonymises an outgoing identifier.
     PSEUDONYM = "pseudonym";
-    /// Rank of a hub as keeper of a log's opening backups.
+    /// Hash that ranks hubs, to choose those that store the encrypted backups of a log's private records.
     KEEPER = "keeper";
-    /// X of the PRIVATE leaf that withdraws a direct view.
+    /// Binding field of the PRIVATE leaf that withdraws an object delivered directly to named hubs.
     WITHDRAW = "withdraw";
     /// Keys of a transfer file.
     TRANSFER = "transfer";

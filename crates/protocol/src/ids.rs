@@ -96,9 +96,9 @@ byte_id! {
     SpkiDigest[32];
     /// Node of a Merkle tree (RFC 9162 section 2.1), leaf hashes among them.
     NodeHash[32];
-    /// Commitment C of a leaf.
+    /// A log leaf's blinded commitment to its record (C in the specification).
     Commitment[32];
-    /// Binding X of a leaf: what else the leaf commits to, by kind.
+    /// A log leaf's binding field (X in the specification). Its meaning depends on the leaf kind, such as a header digest.
     Binding[32];
     /// Digest of an envelope header.
     HeaderDigest[32];

@@ -265,7 +265,7 @@ fn bodies(court: &RejectionHarness) {
     refuse("foreign consortium", &|body| body.consortium = Some(ConsortiumId([1; 32])), "roster of consortium 0101");
     refuse("another nonce", &|body| body.nonce = [1; 32], "forbidden change: nonce");
     refuse("from the future", &|body| body.issued.0 += 3_600, "dated in the future");
-    refuse("issued before the last", &|body| body.issued.0 -= DAY, "time of issue, backwards");
+    refuse("issued before the last", &|body| body.issued.0 -= DAY, "an earlier time of issue");
     refuse("lives too long", &|body| body.expires.0 += 400 * DAY, "within 400 days");
     refuse("one officer decides", &|body| body.quorum = 1, "a quorum of 1 is not a majority of 3 officers");
     refuse("officers out of order", &|body| body.officers.reverse(), "officers are not sorted");

@@ -1,4 +1,4 @@
-//! The share of a KEYGRANT: what members of an audience know about it.
+//! The KEYGRANT record, which describes an audience (the hubs that share one key) to its members.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 use crate::ids::{AudienceId, GrantSerial, HubId, RosterVersion, UnixSeconds};
 use crate::leaves::kinds::{KindTag, RecordKind};
 
-/// Share of a KEYGRANT leaf, readable by the audience only.
+/// The record of a KEYGRANT leaf, which distributes an audience key. Only that audience can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct KeyGrantShare {
@@ -17,7 +17,7 @@ pub struct KeyGrantShare {
     /// Suite code.
     #[n(1)]
     pub suite: u16,
-    /// The audience that the granted key opens.
+    /// The id of the audience that shares the granted key.
     #[n(2)]
     pub audience: AudienceId,
     /// Serial of the grant.

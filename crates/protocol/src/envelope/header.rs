@@ -1,4 +1,4 @@
-//! The envelope header: what everybody may know about an envelope, and what its leaf binds.
+//! The envelope header: the unencrypted metadata of an envelope, whose digest is stored in its log leaf.
 
 use super::padding::padme;
 use super::segments::{BodyDigester, BodyLayout, LayoutError, SegmentDigests};
@@ -13,7 +13,7 @@ use crate::leaves::leaf::Leaf;
 use crate::limits::{OBJECT_BYTES_MAX, SEGMENT_BYTES, STANZAS_MAX};
 use crate::suite::Suite;
 
-/// A complete header. Its digest is X of the leaf.
+/// A complete envelope header. Its digest is the binding field (X) of the envelope's log leaf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnvelopeHeader {
     terms: HeaderParams,
@@ -25,7 +25,7 @@ pub struct EnvelopeHeader {
 /// The header fields that are known before encryption, called the *prefix*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeaderParams {
-    /// Consortium; implied by the log on the wire.
+    /// The consortium id. Not transmitted, because the log implies it.
     pub consortium: ConsortiumId,
     /// The log that contains the leaf; implied on the wire.
     pub log: LogId,
@@ -51,7 +51,7 @@ pub enum Addressing {
     },
     /// Delivers a new audience key to the audience's members. The grant's share is encrypted under that key.
     Grant {
-        /// The audience that the granted key opens.
+        /// The id of the audience that shares the granted key.
         audience: AudienceId,
         /// Serial of the grant in its log.
         serial: GrantSerial,
@@ -74,7 +74,7 @@ pub struct StanzaParams {
     pub roster_digest: RosterDigest,
     /// Period of the encryption keys used.
     pub period: KeyPeriod,
-    /// How many stanzas.
+    /// The number of stanzas (per-recipient encrypted keys).
     pub count: u16,
 }
 
@@ -229,7 +229,7 @@ impl EnvelopeHeader {
         &self.commitment
     }
 
-    /// Root over stanzas and segments.
+    /// The hash over the digests of the body's encrypted keys and segments.
     pub fn segment_root(&self) -> &SegmentRoot {
         &self.segment_root
     }
@@ -239,7 +239,7 @@ impl EnvelopeHeader {
         wire::encode_map(&self.terms.to_map(HeaderForm::Prefix), &self.extensions)
     }
 
-    /// The full form, which is digested.
+    /// Encodes the header including the consortium and log id. This form is hashed for the log leaf.
     pub fn to_bytes(&self) -> Vec<u8> {
         wire::encode_map(&self.terms.to_map(HeaderForm::Full(self)), &self.extensions)
     }
@@ -273,7 +273,7 @@ impl EnvelopeHeader {
         Self::from_map(&map, extensions, consortium, log)
     }
 
-    /// X of a leaf with this header: SHA-256(label || full form).
+    /// The digest that the envelope's log leaf stores as its binding: SHA-256(label || full header).
     pub fn digest(&self) -> HeaderDigest {
         HeaderDigest(domain::ENVELOPE.digest(&[&self.to_bytes()]))
     }

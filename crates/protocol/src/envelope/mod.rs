@@ -1,4 +1,4 @@
-//! Envelopes: the encrypted form in which a view travels (`protocol-spec/03-envelope.md`).
+//! Envelopes: the encrypted containers in which hubs send objects to each other (`protocol-spec/03-envelope.md`).
 //!
 //! Defines the header, body layout, plaintext framing and key derivation contexts. Encryption is in `cresset-crypto`.
 

@@ -1,4 +1,4 @@
-//! The body: an optional block of stanzas, then segments; the digests that let any part be checked before decryption.
+//! The layout of an envelope body (encrypted keys, then segments), and digests for checking each part before decryption.
 
 use std::io;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! The header's map as it is encoded: every key optional, because three forms share it.
+//! The CBOR map of an envelope header. All keys are optional, because the full, wire and prefix forms share this type.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -9,7 +9,7 @@ use crate::ids::{
 };
 use crate::limits::HEADER_BYTES_MAX;
 
-/// Full form: all keys of the kind. Wire form: without 0 and 1. Prefix: without 14 and 15.
+/// The header's CBOR map. The wire form omits keys 0 and 1 (consortium, log); the prefix omits 14 and 15 (commitment, root).
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct HeaderMap {
@@ -116,10 +116,10 @@ pub enum HeaderError {
     #[error("header is not a map")]
     NotAMap,
     /// A header on the wire states its consortium or log itself.
-    #[error("header on the wire names a consortium or log")]
+    #[error("a transmitted envelope header must omit the consortium and log id")]
     ImpliedKey,
     /// A map key is missing, or not allowed for this envelope kind.
-    #[error("header keys do not fit its kind")]
+    #[error("envelope header has missing or extra fields for its kind")]
     Keys,
     /// A kind that this version does not know.
     #[error("unknown envelope kind {0}")]
@@ -137,9 +137,9 @@ pub enum HeaderError {
     #[error("unsupported segment size of {0} bytes")]
     SegmentBytes(u32),
     /// No stanza, or too many.
-    #[error("invalid number of stanzas: {0}")]
+    #[error("invalid number of per-recipient encrypted keys: {0}")]
     Stanzas(u16),
-    /// The leaf binds another header.
-    #[error("leaf does not bind this header")]
+    /// The log leaf stores the digest of a different header.
+    #[error("envelope header does not match the digest in its log leaf")]
     NotBound,
 }

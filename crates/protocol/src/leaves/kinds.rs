@@ -17,7 +17,7 @@ pub enum RecordKind {
     Policy = 3,
     /// A roster version was accepted.
     Roster = 4,
-    /// Heads of other logs.
+    /// The sizes and roots of other hubs' logs, as this hub has verified them.
     Heads = 5,
     /// A log forked.
     Evidence = 6,
@@ -25,11 +25,11 @@ pub enum RecordKind {
     Close = 7,
     /// The log continues another.
     Continues = 8,
-    /// The hub destroyed an opening or payload of its own.
+    /// The hub destroyed one of its own payloads or commitment openings.
     Erase = 9,
     /// Publishes a view of an object. Uses a PRIVATE leaf if the view is delivered directly to named hubs.
     Publish = 16,
-    /// An audience key for its members.
+    /// Distributes a shared encryption key to the hubs of an audience.
     KeyGrant = 17,
     /// The owner withdraws a view. Uses a PRIVATE leaf if the publication did.
     Withdraw = 18,
@@ -72,18 +72,18 @@ pub enum BindingMeaning {
     Random,
 }
 
-/// How the opening of a record is delivered.
+/// How a record's commitment opening, which reveals the record, reaches other hubs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpeningCarrier {
     /// In the entry, to every member.
     Entry,
-    /// In the envelope that X names, to its audience.
+    /// Encrypted in the leaf's envelope, so that only its audience can read it.
     Envelope,
     /// Not sent to peers. Only the hub, its auditor and the next slot's encrypted backup have it.
     Backup,
 }
 
-/// Who may destroy opening or payload, and when.
+/// Who may destroy a record's commitment opening or payload, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErasureRule {
     /// Never: the log cannot be replayed without it.
@@ -101,9 +101,9 @@ pub struct KindRule {
     pub kind: RecordKind,
     /// The kind of leaf that commits to the record.
     pub leaf: LeafKind,
-    /// Meaning of X.
+    /// The meaning of the leaf's binding field.
     pub binding: BindingMeaning,
-    /// Carrier of the opening.
+    /// How the commitment opening is delivered.
     pub opening: OpeningCarrier,
     /// Who may erase it.
     pub erasable: ErasureRule,
@@ -121,7 +121,7 @@ const fn enveloped(kind: RecordKind, leaf: LeafKind, erasable: ErasureRule) -> K
     KindRule { kind, leaf, binding: BindingMeaning::HeaderDigest, opening: OpeningCarrier::Envelope, erasable }
 }
 
-/// The table, in ascending code. PUBLISH and WITHDRAW have a second line for views that go to named hubs only.
+/// The rules of all record kinds, sorted by code. PUBLISH and WITHDRAW have a second entry for direct delivery to named hubs.
 pub const KIND_RULES: &[KindRule] = &{
     use BindingMeaning as X;
     use ErasureRule::{AfterRetention, Never, OnCause};
@@ -140,7 +140,7 @@ pub const KIND_RULES: &[KindRule] = &{
         enveloped(R::Publish, LeafKind::Private, OnCause),
         enveloped(R::KeyGrant, LeafKind::KeyGrant, AfterRetention),
         KindRule { leaf: LeafKind::Withdraw, ..private(R::Withdraw, X::TargetLeaf, Never) },
-        // X is `private::withdrawal_binding`, which looks random to all but the holders of the view.
+        // The binding is `private::withdrawal_binding`, which looks random to everyone but the object's recipients.
         private(R::Withdraw, X::Random, Never),
         private(R::Slot, X::HeaderDigest, OnCause),
         private(R::Release, X::Random, AfterRetention),
@@ -160,7 +160,7 @@ pub const KIND_RULES: &[KindRule] = &{
 pub const KINDS: [KindRule; 22] = *KIND_RULES.first_chunk().expect("the table only grows");
 
 impl RecordKind {
-    /// The code in a share.
+    /// The numeric code of this kind in an encoded record.
     pub const fn code(self) -> u8 {
         self as u8
     }

@@ -36,11 +36,11 @@ pub enum LeafKind {
     Continues,
     /// The hub destroyed one of its own openings or payloads.
     Erase,
-    /// A view of an object; X is its envelope header.
+    /// Publishes an object to one audience. The binding field is the digest of the envelope header.
     Publish,
-    /// Audience keys for their members; X is the grant's header.
+    /// Distributes an audience key. The binding field is the digest of the envelope header.
     KeyGrant,
-    /// The owner withdraws a publication; X is the target's leaf hash.
+    /// The owner withdraws a publication. The binding field is the hash of the withdrawn leaf.
     Withdraw,
     /// Any record whose kind is hidden from peers.
     Private,
@@ -115,7 +115,7 @@ impl LeafKind {
         self.code() < Self::Publish.code()
     }
 
-    /// Whether flag bit 0 is set: for PUBLISH and KEYGRANT, and for an unknown kind that says so.
+    /// Whether an envelope header accompanies the leaf: for PUBLISH, KEYGRANT, and unknown kinds with flag bit 0 set.
     pub const fn has_header(self) -> bool {
         match self {
             Self::Unknown { flags, .. } => flags & FLAG_HEADER != 0,
@@ -168,7 +168,7 @@ impl WithdrawReason {
 pub struct LeafFlags {
     /// Bit 0: an envelope header follows in the entry.
     pub header_follows: bool,
-    /// Bit 1: the URGENT lane.
+    /// Bit 1: the leaf was written with URGENT priority.
     pub urgent: bool,
     /// Bits 8-11, WITHDRAW only.
     pub withdraw: Option<WithdrawReason>,
@@ -205,12 +205,13 @@ pub struct Leaf {
     pub time: UnixSeconds,
     /// Commitment C to consortium, log, kind, flags and record.
     pub commitment: Commitment,
-    /// Binding X: header digest, target, heads root or noise, by kind.
+    /// The binding (X). Depending on the kind: an envelope header digest, a target leaf hash, a root over log heads, or random
+    /// bytes.
     pub binding: Binding,
 }
 
 impl Leaf {
-    /// magic 4, kind 1, reserved 1, flags 2, time 8, C 32, X 32; integers big-endian.
+    /// Encodes the leaf (sizes in bytes): magic 4, kind 1, reserved 1, flags 2, time 8, commitment 32, binding 32; big-endian.
     pub fn to_bytes(&self) -> [u8; LEAF_BYTES] {
         let mut out = Vec::with_capacity(LEAF_BYTES);
         out.extend_from_slice(&LEAF_MAGIC);

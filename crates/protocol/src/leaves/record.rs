@@ -139,7 +139,7 @@ pub const fn empty_audit(r2: Blinding) -> AuditPart {
 #[non_exhaustive]
 pub enum OpeningError {
     /// Share part over its limit.
-    #[error("share part of {0} bytes is over the limit")]
+    #[error("the record's shareable part of {0} bytes is over the limit")]
     ShareSize(usize),
     /// Audit part over its limit.
     #[error("audit part of {0} bytes is over the limit")]
@@ -148,7 +148,7 @@ pub enum OpeningError {
     #[error("opening does not match the leaf's commitment")]
     Commitment,
     /// The audit part belongs to a different opening.
-    #[error("audit part does not match the opening's inner MAC")]
+    #[error("the record's audit part does not match the inner MAC in its commitment opening")]
     Audit,
 }
 

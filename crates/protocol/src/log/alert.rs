@@ -8,7 +8,7 @@ use crate::limits::SHARE_BYTES_MAX;
 use crate::log::kinds::{KindTag, RecordKind};
 use crate::suite::Suite;
 
-/// Share of an `AlertAck` record. The time of the step is that of its leaf.
+/// The `AlertAck` log record: one event in the handling of an alert. Its leaf holds the time of the event.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AlertShare {

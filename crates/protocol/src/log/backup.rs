@@ -1,4 +1,4 @@
-//! Backups of a hub's private openings, encrypted to its recovery key and stored by other hubs.
+//! Backups of a hub's private log records (commitment openings), encrypted to its recovery key and stored by other hubs.
 //!
 //! Each slot leaf binds a backup, even an empty one. This module encodes and decodes the content, which is sent in a direct
 //! envelope (`protocol-spec/02-log.md`, "Opening backups").
@@ -13,7 +13,7 @@ use crate::ids::{HubId, LeafIndex, LogId, TreeSize};
 use crate::limits::{BACKUP_BYTES_MAX, BACKUP_KEEPERS, BACKUP_LEAVES_MAX};
 use crate::log::record::{AuditPart, Opening};
 
-/// Private openings of a range of leaves.
+/// A backup of the private records (commitment openings) of a range of log leaves.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Backup {
@@ -112,7 +112,7 @@ pub fn keepers(log: &LogId, hubs: impl IntoIterator<Item = HubId>) -> Vec<HubId>
 #[non_exhaustive]
 pub enum BackupError {
     /// Too much data for one backup.
-    #[error("{leaves} leaves with {bytes} bytes of openings are too many for one backup")]
+    #[error("{leaves} private log records with {bytes} bytes are too many for one backup")]
     TooLarge {
         /// Leaves.
         leaves: usize,

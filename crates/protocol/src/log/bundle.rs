@@ -45,22 +45,22 @@ pub fn policy_path(digest: &PolicyDigest) -> String {
 pub struct LogPaths(pub LogId);
 
 impl LogPaths {
-    /// Note of the newest checkpoint.
+    /// Path of the newest signed checkpoint.
     pub fn checkpoint(&self) -> String {
         self.under("checkpoint")
     }
 
-    /// Note of an earlier checkpoint.
+    /// Path of the earlier signed checkpoint of this size.
     pub fn checkpoint_at(&self, size: TreeSize) -> String {
         self.under(&format!("checkpoints/{:015}", size.0))
     }
 
-    /// A tile with its width.
+    /// Path of a Merkle tree tile with `width` hashes.
     pub fn tile(&self, tile: TileId, width: u64) -> String {
         self.under(&tile.path(width))
     }
 
-    /// Leaves `[256 n, 256 n + width)`, u16-length-prefixed.
+    /// Path of the file with leaves `[256 n, 256 n + width)`, each prefixed by a u16 length.
     pub fn leaves(&self, n: u64, width: u64) -> String {
         self.under(&format!("tile/entries/{}", number_path(n, width)))
     }
@@ -70,7 +70,7 @@ impl LogPaths {
         self.under(&format!("beside/{}", number_path(n, width)))
     }
 
-    /// Audit part of one leaf: an encoded `AuditPart`.
+    /// Path of one leaf's encoded `AuditPart`.
     pub fn audit(&self, index: LeafIndex) -> String {
         self.under(&format!("audit/{:015}.cbor", index.0))
     }
@@ -80,7 +80,7 @@ impl LogPaths {
         self.under(&format!("backup/{:015}", index.0))
     }
 
-    /// An observation of this log by another hub, or evidence against it.
+    /// Path of another hub's observation of this log, or of evidence that it forked.
     pub fn evidence(&self, number: u64) -> String {
         self.under(&format!("evidence/{number:06}.cbor"))
     }
@@ -90,7 +90,7 @@ impl LogPaths {
     }
 }
 
-/// The bundles of 256 leaves of a log of this size: number and width of each.
+/// Splits a log of this size into groups of up to 256 leaves, and yields each group's index and leaf count.
 pub fn leaf_bundles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
     (0..size.0.div_ceil(TILE_WIDTH)).map(move |n| (n, (size.0 - n * TILE_WIDTH).min(TILE_WIDTH)))
 }
@@ -185,7 +185,7 @@ pub struct BundleManifest {
     /// When it was exported.
     #[n(2)]
     pub created: UnixSeconds,
-    /// Logs in ascending id; the exporting hub's own is the one with private openings.
+    /// The logs, sorted by id. Only the exporting hub's own log comes with its private records.
     #[n(3)]
     pub logs: Vec<BundledLog>,
     /// Files in ascending path.
@@ -230,7 +230,7 @@ pub struct BundledFile {
     /// Length in bytes.
     #[n(1)]
     pub bytes: u64,
-    /// Digest under the bundle's domain.
+    /// The digest of the file's content, from [`file_digest`].
     #[cbor(n(2), with = "minicbor::bytes")]
     pub digest: [u8; 32],
 }
@@ -260,7 +260,7 @@ impl BundleManifest {
         codec::encode(&SealedManifest { manifest, digest })
     }
 
-    /// Decodes a manifest and checks seal, order, paths and version.
+    /// Decodes a manifest and checks its digest, sort order, paths and layout version.
     ///
     /// # Errors
     /// A [`BundleError`]; among others for a path that could lead out of the bundle.

@@ -64,7 +64,7 @@ pub struct ExportStatement {
     /// Digest of the manifest file, which digests all others.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub manifest: [u8; 32],
-    /// The log whose keys sign: the hub's current one.
+    /// The exporting hub's current log, whose keys sign this statement.
     #[n(1)]
     pub log: LogId,
     /// Private records outside this period were left out.

@@ -15,9 +15,9 @@ use crate::limits::{DOMAIN_BYTES_MAX, ORIGIN_BYTES_MAX, TREE_SIZE_MAX};
 use crate::log::note::{KeyHint, Note, NoteSyntaxError, SignatureLine, decode_base64};
 use crate::signing::{LogKeys, LogSignatures, MlDsa65Signature, P384Signature, SignatureVerifier};
 
-/// Long identifier of our ECDSA P-384 lines.
+/// The algorithm identifier from which the key ids of ECDSA P-384 checkpoint signatures are derived.
 pub const LONG_ID_P384: &str = "cresset.invalid/log-ecdsa-p384/1";
-/// Long identifier of our ML-DSA-65 lines.
+/// The algorithm identifier from which the key ids of ML-DSA-65 checkpoint signatures are derived.
 pub const LONG_ID_ML_DSA_65: &str = "cresset.invalid/log-ml-dsa-65/1";
 
 const COSIGNED_LABEL: &[u8; 12] = b"subtree/v1\n\0";
@@ -305,7 +305,7 @@ fn split_payload(payload: &[u8]) -> Result<(UnixSeconds, &[u8]), NoteError> {
     Ok((UnixSeconds(u64::from_be_bytes(*time)), signature))
 }
 
-/// Why a note is refused.
+/// Why a signed checkpoint (a C2SP note) is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoteError {
@@ -316,7 +316,7 @@ pub enum NoteError {
     #[error("note text is not a checkpoint of three lines")]
     Checkpoint,
     /// The first line is not a valid origin.
-    #[error("checkpoint names no valid origin")]
+    #[error("the checkpoint's first line is not a valid log name")]
     Origin(#[from] OriginError),
     /// The checkpoint of another log.
     #[error("checkpoint belongs to a different log, `{0}`")]
@@ -325,7 +325,7 @@ pub enum NoteError {
     #[error("signature line of a log key is missing")]
     MissingLine,
     /// Two lines of one key.
-    #[error("two signature lines of one log key")]
+    #[error("checkpoint has two signatures by the same log key")]
     DoubledLine,
     /// A signature of the wrong length.
     #[error("signature has the wrong length")]

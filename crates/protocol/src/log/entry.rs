@@ -1,4 +1,4 @@
-//! Log entries (a leaf with its header and opening) and their validation.
+//! Log entries (a leaf with its envelope header and commitment opening) and their validation.
 
 use std::sync::Arc;
 
@@ -155,14 +155,14 @@ pub enum EntryError {
     /// The header of another leaf, log or consortium.
     #[error("envelope header does not match the leaf's binding")]
     HeaderDigest,
-    /// A public kind without its opening.
-    #[error("opening is missing")]
+    /// The leaf's record is public, but the entry lacks the commitment opening that reveals it.
+    #[error("a public leaf's commitment opening is missing")]
     OpeningMissing,
-    /// An opening that is not public.
-    #[error("unexpected opening for a non-public leaf")]
+    /// The entry reveals a record that is not public.
+    #[error("unexpected commitment opening for a non-public leaf")]
     OpeningSurplus,
     /// The opening of another leaf, log or consortium.
-    #[error("opening does not match its leaf")]
+    #[error("commitment opening does not match its leaf")]
     Opening(#[from] OpeningError),
 }
 

@@ -27,10 +27,10 @@ pub struct EvidenceShare {
     /// The log that forked.
     #[n(2)]
     pub log: LogId,
-    /// Note of the smaller checkpoint (of either, for equal sizes).
+    /// The signed checkpoint with fewer leaves (either one, if the sizes are equal).
     #[n(3)]
     pub older: String,
-    /// Note of the larger checkpoint.
+    /// The signed checkpoint with more leaves.
     #[n(4)]
     pub newer: String,
     /// Consistency proof with explicit seed from the older size to the newer root. Empty if the sizes are equal or `fork` is set.
@@ -170,14 +170,14 @@ pub enum EvidenceError {
     /// A note is malformed or not signed by the log.
     #[error("the evidence contains an invalid signed checkpoint")]
     Note(#[from] NoteError),
-    /// The transcript does not lead to the newer root.
-    #[error("transcript does not lead to the newer checkpoint")]
+    /// The consistency proof does not lead to the newer root.
+    #[error("consistency proof does not lead to the newer checkpoint")]
     Merkle(#[from] MerkleError),
     /// The checkpoints are consistent with each other.
     #[error("the two checkpoints do not contradict each other")]
     Consistent,
     /// No one key period of the roster covers both notes.
-    #[error("the roster names no keys of the log that cover both notes")]
+    #[error("the roster lists no log keys that are valid for both checkpoints")]
     Keys,
     /// The histories differ before the fork point that the evidence names.
     #[error("the two histories diverge before the claimed fork point")]

@@ -8,7 +8,7 @@ use crate::limits::SHARE_BYTES_MAX;
 use crate::log::kinds::{KindTag, RecordKind};
 use crate::suite::Suite;
 
-/// Share of a Fetch record. The origin logs it before it first serves a hub.
+/// The Fetch record, which an attachment's origin logs before it first sends the content to a hub.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct FetchShare {

@@ -26,7 +26,7 @@ pub struct LogHead {
     pub root: NodeHash,
 }
 
-/// The newest head of every other log, as a hub's HEADS leaves have named them so far.
+/// The latest size and root of every other log that a hub has confirmed in its HEADS leaves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeadsTable {
     heads: BTreeMap<LogId, HeadsTableRow>,
@@ -95,7 +95,7 @@ impl HeadsTable {
         self.rows_between(after, through).map(|row| row.head)
     }
 
-    /// X of the HEADS leaf: RFC 9162 root over SHA-256(0x00 || label || log id || size || root), ascending by log id.
+    /// The HEADS leaf's binding: the RFC 9162 root over SHA-256(0x00 || label || log id || size || root), sorted by log id.
     pub fn root(&self) -> Binding {
         Binding(digest(self.heads.values()).0)
     }

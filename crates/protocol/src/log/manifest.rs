@@ -63,7 +63,7 @@ pub enum EndReason {
     /// The hub left, or closed the log as planned.
     #[n(0)]
     Planned,
-    /// Leaves are lost everywhere.
+    /// Some leaves were lost, and no hub has a copy.
     #[n(1)]
     Lost,
     /// The log forked.

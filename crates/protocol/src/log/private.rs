@@ -1,4 +1,4 @@
-//! Records whose opening stays private. The records of objects and key grants are in `object` and `envelope`.
+//! Log records that are not disclosed to all members. The records of objects and key grants are in `object` and `envelope`.
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
@@ -42,7 +42,7 @@ pub struct ReleaseShare {
     /// Policy bundles in force, in order of evaluation.
     #[n(6)]
     pub bundles: Vec<PolicyDigest>,
-    /// Views that were published.
+    /// The number of per-recipient views that were published.
     #[n(7)]
     pub views: u32,
     /// SHA-256 of the audit part's bytes, under which the auditor finds it.

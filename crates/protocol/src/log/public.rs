@@ -1,6 +1,6 @@
 //! Public log records, which every member can read.
 //!
-//! Every share is a map with its kind under key 0 and its suite under key 1.
+//! Each record is a CBOR map with its kind under key 0 and its cipher suite under key 1.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -102,7 +102,7 @@ pub struct RosterShare {
     pub successor: Option<RosterDigest>,
 }
 
-/// HEADS: logs that grew since the last HEADS leaf. X is the root over the heads of *all* other logs.
+/// HEADS: confirms the other logs that grew since the last HEADS leaf. The leaf binds the root over *all* other logs' heads.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HeadsShare {
@@ -156,7 +156,7 @@ pub enum DestructionStatus {
     SomeKept,
 }
 
-/// CONTINUES: the third leaf of a later generation.
+/// CONTINUES: the third leaf of a replacement log, which records where the hub's previous log ended.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ContinuesShare {
@@ -189,7 +189,7 @@ pub struct ContinuesShare {
     pub roster_digest: RosterDigest,
 }
 
-/// ERASE: the origin destroyed an opening or payload of its own. X is the target's leaf hash.
+/// ERASE: the hub destroyed one of its own payloads or commitment openings. The leaf binds the erased leaf's hash.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EraseShare {
@@ -223,7 +223,7 @@ pub enum ErasedExtent {
     /// The payload: object and envelope.
     #[n(0)]
     Payload,
-    /// Payload and opening, so the leaf can no longer be opened.
+    /// The payload and the commitment opening, so the leaf's record can no longer be revealed.
     #[n(1)]
     PayloadAndOpening,
 }
@@ -249,7 +249,7 @@ pub enum EraseCause {
     Leaving,
 }
 
-/// The share of a public leaf, decoded by the leaf's kind.
+/// The decoded record of a public leaf, with one variant per leaf kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PublicShare {
@@ -274,7 +274,7 @@ pub enum PublicShare {
 }
 
 impl PublicShare {
-    /// Decodes the share of a public leaf and checks it against the leaf.
+    /// Decodes the record of a public leaf and checks it against the leaf.
     ///
     /// # Errors
     /// A [`ShareError`] if the share is malformed or does not match the leaf.
@@ -364,30 +364,30 @@ impl HeadsShare {
     }
 }
 
-/// Why the share of a public leaf is refused.
+/// Why the record of a public leaf is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ShareError {
     /// The share does not decode as the leaf's kind.
-    #[error("malformed {0} share")]
+    #[error("malformed {0} record")]
     Codec(LeafKind, #[source] CodecError),
     /// A kind whose share is not public.
-    #[error("{0} has no public share")]
+    #[error("a {0} leaf has no public record")]
     NotPublic(LeafKind),
     /// The leaf's binding does not match the share.
-    #[error("binding of the {0} leaf does not match its share")]
+    #[error("the binding field of the {0} leaf does not match its record")]
     Binding(LeafKind),
     /// Neither the first nor the second leaf of a log.
-    #[error("GENESIS share has an invalid copy number or an oversized manifest")]
+    #[error("GENESIS record has an invalid copy number or an oversized manifest")]
     Genesis,
     /// The manifest of another log.
-    #[error("GENESIS names another log")]
+    #[error("GENESIS record contains the manifest of a different log")]
     OtherLog,
     /// A KEY_EPOCH without a key.
-    #[error("KEY_EPOCH changes nothing")]
+    #[error("KEY_EPOCH record lists no new key")]
     NothingChanges,
     /// The heads are unsorted, duplicated or too many, or include the log itself.
-    #[error("HEADS are out of order, too many, or name their own log")]
+    #[error("the logs in a HEADS record are unsorted or too many, or include the record's own log")]
     Heads,
 }
 

@@ -1,4 +1,4 @@
-//! Slot leaves: a hub's statements about other hubs' objects, written at a fixed interval even if there are none.
+//! Time-slot leaves: a hub's receipts and other statements about peers' objects, logged at a fixed interval even if empty.
 //!
 //! The leaf commits to a Merkle root over salted statements. They are padded to a power of two and sorted by hash, to hide their
 //! time, number and order. Each owner receives the statements about its own objects, with inclusion proofs.
@@ -132,7 +132,7 @@ pub struct SlotShare {
     /// Root over the statements.
     #[n(3)]
     pub root: NodeHash,
-    /// Statements and padding: a power of two.
+    /// The number of statements, padded to a power of two.
     #[n(4)]
     pub padded_count: u64,
 }
@@ -172,7 +172,7 @@ impl SlotAudit {
     }
 }
 
-/// A slot being closed: its statements with salts and their tree.
+/// The salted statements of one time slot, and the Merkle tree over them.
 #[derive(Clone, Debug)]
 pub struct Slot {
     start: UnixSeconds,
@@ -213,7 +213,7 @@ impl Slot {
         Ok(Self { start, tree, placed: placed.collect() })
     }
 
-    /// The share of the slot leaf.
+    /// Builds the log record for this time slot.
     pub fn share(&self, suite: Suite) -> SlotShare {
         SlotShare { kind: KindTag, suite, start: self.start, root: self.tree.root(), padded_count: self.tree.size().0 }
     }
@@ -296,7 +296,7 @@ impl SlotReceipt {
 }
 
 impl ProvenStatement {
-    /// Verifies the path to the root that a slot's share names.
+    /// Verifies the statement's inclusion proof against the root in the time slot's record.
     ///
     /// # Errors
     /// [`SlotError::Merkle`].
@@ -331,16 +331,16 @@ fn derive_salt(seed: &Blinding, number: u64) -> [u8; 32] {
 #[non_exhaustive]
 pub enum SlotError {
     /// Too many statements for one slot.
-    #[error("{0} statements are over the limit of one slot")]
+    #[error("{0} statements are over the limit of one time slot")]
     Count(usize),
     /// The tree lacks a node.
     #[error("cannot build an inclusion proof in the slot's tree")]
     Prove(#[from] ProveError),
     /// The encoding is not canonical or has the wrong structure.
-    #[error("malformed slot share or receipt")]
+    #[error("malformed time-slot record or receipt")]
     Codec(#[from] CodecError),
     /// The opening of another leaf.
-    #[error("opening does not match the slot leaf")]
+    #[error("commitment opening does not match the time-slot leaf")]
     Opening(#[from] OpeningError),
     /// The count is not a power of two, or too large.
     #[error("invalid padded statement count {0}")]

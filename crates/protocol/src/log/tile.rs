@@ -45,7 +45,7 @@ impl TileId {
     }
 }
 
-/// `<N>[.p/<W>]` of tlog-tiles: three digits an element, all but the last with an `x` in front.
+/// Formats a tile index as `<N>[.p/<W>]` (C2SP tlog-tiles): groups of three digits, all but the last prefixed with `x`.
 pub fn number_path(index: u64, width: u64) -> String {
     let mut path = format!("{:03}", index % 1000);
     let mut rest = index / 1000;

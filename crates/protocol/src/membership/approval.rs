@@ -228,7 +228,7 @@ pub enum ApprovalError {
     /// Dated in the future.
     #[error("approval is dated in the future")]
     FromTheFuture,
-    /// A rejection without, or with a badly formed, reason.
+    /// A rejection has no reason, or the reason is malformed.
     #[error("the decision's reason is missing or invalid")]
     Reason,
     /// An approval without a date for the next vetting, or with one that has passed.

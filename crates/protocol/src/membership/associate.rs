@@ -26,7 +26,7 @@ pub use self::AssociateDataKind as Matter; // former name
 /// A category of data that hubs may encrypt to associates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AssociateDataKind {
-    /// Openings of private records: the backups that each hub's slot leaves bind.
+    /// The backups of each hub's private log records (commitment openings).
     Openings,
     /// Names and contacts of the hubs.
     Contacts,
@@ -233,7 +233,7 @@ pub enum AssociateError {
     /// Older than 14 days, or dated in the future.
     #[error("the request is older than 14 days or dated in the future")]
     Age,
-    /// An officer, or an associate of another role or jurisdiction.
+    /// The name is already used by an officer, or by an associate with another role or jurisdiction.
     #[error("the name `{0}` is already used by an officer, or by an associate with another role or jurisdiction")]
     Taken(String),
     /// The key is already in use.

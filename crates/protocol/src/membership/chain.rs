@@ -384,7 +384,7 @@ pub enum ChainError {
         /// The cause.
         source: RosterError,
     },
-    /// Expired at first contact.
+    /// The newest roster of a newly received chain has expired.
     #[error("roster version {0} has expired")]
     Expired(RosterVersion),
     /// Too few of the roster's hubs confirm it.

@@ -42,7 +42,7 @@ fn every_wrong_contact_is_refused_without_its_text() {
         check(&|contact| contact.emails = vec![email.to_owned()], malformed("e-mail address"));
     }
     check(&|contact| contact.languages = vec!["German".to_owned()], malformed("language"));
-    check(&|contact| contact.phones = vec![contact.phones[0].clone(); 9], malformed("list, which is too long"));
+    check(&|contact| contact.phones = vec![contact.phones[0].clone(); 9], malformed("list (too many entries)"));
     let alone = |contact: &mut Contact| (contact.phones, contact.emails) = (Vec::new(), Vec::new());
     check(&alone, ContactError::Unreachable);
     let many = card(vec![contact(); 33]).to_bytes();

@@ -42,7 +42,7 @@ pub enum StanzaRecipient {
     Officer(String),
 }
 
-/// One stanza to make: recipient, key, and whether it learns the document key.
+/// The inputs for one stanza (a recipient's encrypted copy of the document key).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StanzaPlan {
     /// The recipient.
@@ -53,7 +53,7 @@ pub struct StanzaPlan {
     pub entitled: bool,
 }
 
-/// The stanzas of a document under a roster body, in their order.
+/// Lists, in order, the roster's hubs and officers, each of which gets a stanza (encrypted key) in a group document.
 ///
 /// # Errors
 /// [`GroupDocumentError::NoKey`] if a hub has no active encryption key at `at`; [`GroupDocumentError::UnknownMember`] if a member is not in the

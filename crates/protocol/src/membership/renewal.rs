@@ -51,7 +51,7 @@ pub struct RenewalBody {
     pub next_authentication_key: Option<MlDsa65PublicKey>,
 }
 
-/// Keys that are to sign a log after its current ones.
+/// The new signing keys that will replace a log's current keys.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct NextLogKeys {
@@ -347,7 +347,7 @@ pub enum RenewalError {
     )]
     Overtaken,
     /// Encryption periods do not follow those of the roster.
-    #[error("the new encryption keys do not follow those in the roster")]
+    #[error("the periods of the new encryption keys must come after those in the roster")]
     Order,
     /// A signature over the request fails or is missing.
     #[error("possession of the {0} key is not proven")]

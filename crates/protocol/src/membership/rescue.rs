@@ -115,12 +115,12 @@ impl ProvenLeaf {
     }
 }
 
-/// Why a version without the old quorum is refused.
+/// Why a rescue roster (one issued without a quorum of the previous officers) is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RescueError {
     /// Version 0 cannot be a rescue.
-    #[error("version 0 cannot be a rescue")]
+    #[error("the founding roster (version 0) cannot be a rescue roster")]
     NothingToRescue,
     /// The certificate does not match the digest in the roster.
     #[error("the root certificate does not match the roster")]
@@ -129,10 +129,10 @@ pub enum RescueError {
     #[error("the root key's signature does not verify")]
     RootSignature,
     /// Consents repeat a log or are out of order.
-    #[error("consents are not sorted by log, or contain duplicates")]
+    #[error("the hubs' consents to the rescue roster are not sorted by log, or contain duplicates")]
     Order,
     /// A consent is invalid. This rejects the whole proof, even if the other consents would suffice.
-    #[error("consent in log {log}: {fault}")]
+    #[error("invalid consent to the rescue roster in log {log}: {fault}")]
     Consent {
         /// The log.
         log: LogId,

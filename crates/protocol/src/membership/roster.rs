@@ -242,7 +242,7 @@ pub struct GroupEntry {
     /// Salted commitment to the plaintext document.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub commitment: [u8; 32],
-    /// Encrypted document with one stanza per hub and officer, members or not (all the same size).
+    /// The encrypted document. It has an equal-sized key slot for every hub and officer, which hides who is a member.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub document: Vec<u8>,
 }

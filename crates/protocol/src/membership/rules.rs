@@ -332,7 +332,7 @@ pub enum RosterBodyError {
     #[error("invalid range of protocol versions: expected 1 <= min <= max")]
     ProtocolVersions,
     /// The origin of a hub's current log is outside the hub's domain.
-    #[error("the newest log of `{domain}` has an origin outside this domain")]
+    #[error("the name of the newest log of `{domain}` is not under this domain")]
     OriginOutsideDomain {
         /// The hub's domain.
         domain: String,

@@ -36,7 +36,7 @@ pub enum RosterValidity {
     Current,
     /// Expired less than 14 days ago: membership is honoured, with loud warnings.
     Grace,
-    /// Expired longer: no new members; removals are still honoured.
+    /// Expired for 14 days or more: no new members are accepted, but removals still apply.
     Expired,
 }
 
@@ -50,10 +50,10 @@ pub enum RosterWarning {
     /// A country with several active hubs, as an exception allows.
     #[error("more than one active hub of {0}, by exception")]
     CountryTwice(Country),
-    /// No encryption key in force or about to be.
+    /// The hub has reached its last listed encryption key, and has none to rotate to.
     #[error("hub {0} has no encryption key after {1}")]
     LastEncryptionKey(HubId, UnixSeconds),
-    /// The officers' date has passed.
+    /// The date that the officers set for vetting this member again has passed.
     #[error("`{0}` is due to be vetted again by the officers")]
     VettingDue(String),
 }
@@ -112,7 +112,7 @@ impl VerifiedRoster {
         &self.body.hubs
     }
 
-    /// Active hubs in ascending hub id: the order of grant stanzas.
+    /// The active hubs, sorted by id. A key grant lists its encrypted keys in this order.
     pub fn active_hubs(&self) -> impl Iterator<Item = &HubEntry> {
         self.body.hubs.iter().filter(|hub| hub.status == HubStatus::Active)
     }

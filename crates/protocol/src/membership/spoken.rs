@@ -54,7 +54,7 @@ pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
     ConsortiumId::try_from(id.as_slice()).map_err(|_| SpokenIdError::Length(id.len() / 2))
 }
 
-/// Five digits of a value and the check digit over its place, as two digits, and the value.
+/// Formats `value` as five digits plus a check digit, which also covers the group's position.
 fn group(place: usize, value: u16) -> String {
     let digits = format!("{value:05}");
     let covered = format!("{place:02}{digits}");

@@ -99,7 +99,7 @@ impl CheckedSuccession {
         LogManifest::log_id(&self.manifest)
     }
 
-    /// Where the generation before ends.
+    /// The final size and root of the hub's previous log.
     pub fn before(&self) -> &PreviousGeneration {
         &self.before
     }

@@ -137,7 +137,7 @@ pub(super) fn verify_in(
         }
         Some(rescue) => {
             rescue.verify(before, body.version, &digest, verifier)?;
-            // As at the founding: each new officer shows possession.
+            // As for the founding roster, every listed officer must sign, to prove possession of their keys.
             check_quorum(signed, &message, &body.officers, body.officers.len(), verifier)?;
         }
     }
@@ -150,7 +150,7 @@ fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterErro
         return Err(RosterError::Changed("nonce"));
     }
     if new.issued < old.issued {
-        return Err(RosterError::Changed("time of issue, backwards"));
+        return Err(RosterError::Changed("an earlier time of issue"));
     }
     let entries: BTreeMap<HubId, _> = new.hubs.iter().map(|hub| (hub.id, hub)).collect();
     for hub in &old.hubs {
@@ -166,7 +166,7 @@ fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterErro
     for group in &old.groups {
         let Some(next) = new.groups.iter().find(|next| next.id == group.id) else { continue };
         if next.version < group.version || (next.version == group.version && next.commitment != group.commitment) {
-            return Err(RosterError::Changed("group without a higher version"));
+            return Err(RosterError::Changed("a sharing group changed without a higher group version"));
         }
     }
     Ok(())

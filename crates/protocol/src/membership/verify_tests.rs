@@ -142,7 +142,7 @@ fn times_of_issue_are_judged() {
     let prev = with_three_hubs();
     let later = UnixSeconds(NOW.0 + 301);
     refuse_change(&prev, |body| body.issued = later, RosterError::FromTheFuture { issued: later, now: NOW });
-    refuse_change(&prev, |body| body.issued = UnixSeconds(NOW.0 - 1), RosterError::Changed("time of issue, backwards"));
+    refuse_change(&prev, |body| body.issued = UnixSeconds(NOW.0 - 1), RosterError::Changed("an earlier time of issue"));
     refuse_change(&prev, |body| body.expires = body.issued, RosterBodyError::Lifetime);
     refuse_change(&prev, |body| body.expires = UnixSeconds(NOW.0 + 86_400 * 401), RosterBodyError::Lifetime);
 }

@@ -49,7 +49,7 @@ impl<'a> AttributeTree<'a> {
         Self::from_units(&object.units, object.native_digest, seed)
     }
 
-    /// As [`AttributeTree::build`], from the parts that a full copy carries.
+    /// Like [`AttributeTree::build`], but from the units, document digest and seed that an unredacted copy contains.
     ///
     /// # Errors
     /// As [`AttributeTree::build`].
@@ -78,7 +78,7 @@ impl<'a> AttributeTree<'a> {
         self.layout.leaves
     }
 
-    /// Whether the PUBLISH record names this tree's root and size, with a marking at least as strict as every unit's.
+    /// Whether the PUBLISH record has this tree's root and size, and a marking at least as strict as every unit's.
     pub(crate) fn is_published_by(&self, share: &PublishShare) -> bool {
         let is_it = share.object_root == self.root && share.padded_count == self.padded_count();
         is_it && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))

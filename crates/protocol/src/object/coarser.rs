@@ -70,7 +70,7 @@ impl Attribute {
     }
 }
 
-/// The address that a token holds, alone or as MISP's `address|port`; for look-ups in a table of networks.
+/// Extracts the IP address from a JSON value, plain or in MISP's `address|port` form, for look-ups in a table of networks.
 pub fn address_of(value: &str) -> Option<IpAddr> {
     let text = plain_text(value)?;
     without_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())

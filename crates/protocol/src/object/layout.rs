@@ -22,7 +22,7 @@ use crate::object::marking_numbers::MarkingInterner;
 use crate::object::unit::{Attribute, Unit, path_bytes};
 use crate::object::units::Units;
 
-/// Leaves of the system region.
+/// The number of reserved leaves at the start of the tree: the original document's digest and the order of its units.
 pub(crate) const SYSTEM_LEAVES: u64 = 2;
 
 /// The layout of one object: a function of its units alone.
@@ -31,7 +31,7 @@ pub(crate) struct TreeLayout {
     pub(crate) regions: Vec<MarkingRegion>,
     /// For each unit, its index in `regions`.
     pub(crate) of_units: Vec<u32>,
-    /// Document order as runs of (region, units in a row); regions count from 0 in tree order.
+    /// The document order of units, run-length encoded as (region, count). Regions are numbered from 0 in tree order.
     pub(crate) order: Vec<(u32, u32)>,
     /// Leaves of the whole tree, a power of two.
     pub(crate) leaves: u64,

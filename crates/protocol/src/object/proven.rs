@@ -34,7 +34,7 @@ struct ViewCacheState {
     kept: Option<DecodedViewEntry>,
 }
 
-/// The large view that was read last.
+/// The most recently read large view, cached in decoded form.
 struct DecodedViewEntry {
     digest: [u8; 32],
     view: VerifiedView,

@@ -1,4 +1,4 @@
-//! The share part of a PUBLISH: what every recipient of a view may know about the object.
+//! The shareable part (share) of a PUBLISH record: the object metadata that every recipient may see.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -11,7 +11,7 @@ use crate::limits::{ATTRIBUTE_TREE_LEAVES_MAX, MEDIA_TYPE_BYTES_MAX, PARENTS_MAX
 use crate::object::marking::Marking;
 use crate::suite::Suite;
 
-/// Share of a PUBLISH record (also of a PRIVATE one that publishes by direct delivery).
+/// The recipient-visible part of a PUBLISH record. Also used in PRIVATE leaves, for direct delivery to named hubs.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PublishShare {
@@ -135,21 +135,21 @@ impl PublishShare {
 #[non_exhaustive]
 pub enum PublishShareError {
     /// Not canonical, or of another shape.
-    #[error("share of a PUBLISH cannot be read")]
+    #[error("cannot decode the PUBLISH record")]
     Codec(#[from] CodecError),
     /// Share of another kind of record.
-    #[error("expected a PUBLISH share, found record kind {0}")]
+    #[error("expected a PUBLISH record, found record kind {0}")]
     Kind(u8),
     /// The leaf count is not a power of two, or too large.
-    #[error("padded count {0} is not a power of two up to {ATTRIBUTE_TREE_LEAVES_MAX}")]
+    #[error("padded leaf count {0} is not a power of two up to {ATTRIBUTE_TREE_LEAVES_MAX}")]
     PaddedCount(u64),
     /// A text that is too long.
-    #[error("share field `{field}` is too long")]
+    #[error("field `{field}` of the PUBLISH record is too long")]
     TooLong {
         /// The field.
         field: &'static str,
     },
     /// The list of parents is present but empty, or too long.
-    #[error("share names {0} parents where 1 to {PARENTS_MAX} are allowed")]
+    #[error("PUBLISH record lists {0} parents where 1 to {PARENTS_MAX} are allowed")]
     Parents(usize),
 }

@@ -88,7 +88,7 @@ impl FieldRoles {
     pub const ATTRIBUTION: Self = Self(1 << 4);
     /// Free text. Removed by `drop-free-text`.
     pub const FREE_TEXT: Self = Self(1 << 5);
-    /// When something was seen: `drop-times` drops it.
+    /// The time of an observation. Removed by the `drop-times` redaction obligation.
     pub const TIME: Self = Self(1 << 6);
     /// Metadata such as a type or category. It is kept when a victim's details are removed from the unit.
     pub const STRUCTURE: Self = Self(1 << 7);

@@ -55,13 +55,13 @@ impl Salts {
 pub(crate) enum LeafContent<'a> {
     /// Leaf 0: digest of the native bytes.
     Native(&'a [u8; 32]),
-    /// Leaf 1: document order of units across regions, as (region, units in a row).
+    /// Leaf 1: the document order of units, run-length encoded as (marking region, count).
     Order(&'a [(u32, u32)]),
     /// First leaf of a unit.
     Unit { marking: &'a [u8], kind: UnitKind, type_name: &'a str, uuid: Option<ObjectUuid>, attributes: u32 },
     /// One attribute.
     Attribute { marking: &'a [u8], prefix: &'a [PathStep], tail: &'a [PathStep], value: &'a str },
-    /// Fills a region; salted, so that it looks like any other.
+    /// A filler leaf that pads a region to a power of two. Salted, so that its hash looks like any other.
     Padding,
 }
 

@@ -42,7 +42,7 @@ pub enum PathStep {
     Uuid([u8; 16]),
     /// Member of an array of tags, by name. On the wire: array [0, name].
     Tag(SmolStr),
-    /// Any other member of an array, by its ordinal within its marking class. On the wire: array [1, ordinal].
+    /// Any other array element, by its position among those with the same marking. On the wire: array [1, ordinal].
     Ordinal(u32),
     /// Selects a coarser form of the value at the preceding path. Always the last step. On the wire: array [2, form].
     Coarser(CoarserForm),
@@ -74,15 +74,15 @@ impl<'b, C> Decode<'b, C> for PathStep {
             minicbor::data::Type::String => Ok(Self::Key(d.str()?.into())),
             minicbor::data::Type::Bytes => match d.bytes()?.try_into() {
                 Ok(uuid) => Ok(Self::Uuid(uuid)),
-                Err(_) => refused("path step: a UUID has 16 bytes"),
+                Err(_) => refused("a UUID in an attribute path must have 16 bytes"),
             },
             minicbor::data::Type::Array => match (d.array()?, d.u8()?) {
                 (Some(2), STEP_TAG) => Ok(Self::Tag(d.str()?.into())),
                 (Some(2), STEP_ORDINAL) => Ok(Self::Ordinal(d.u32()?)),
                 (Some(2), STEP_COARSER) => Ok(Self::Coarser(d.decode()?)),
-                _ => refused("path step: unknown array form"),
+                _ => refused("unknown kind of step in an attribute path"),
             },
-            _ => refused("path step: neither text, bytes nor array"),
+            _ => refused("a step in an attribute path must be text, bytes or an array"),
         }
     }
 }
@@ -139,7 +139,7 @@ pub enum UnitKind {
     Other,
 }
 
-/// A group of attributes that share one marking and one decision.
+/// A part of an object, such as one indicator, whose attributes share one marking and one release decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
     /// The kind of element.
@@ -148,7 +148,7 @@ pub struct Unit {
     pub type_name: String,
     /// Its UUID where the format gives one.
     pub uuid: Option<ObjectUuid>,
-    /// Strictest of object, containers and the unit's own labels.
+    /// The strictest combination of the markings of the object, the enclosing elements and the unit itself.
     pub marking: Marking,
     /// Its attributes in document order, coarser forms directly after their value.
     pub attributes: Vec<Attribute>,

@@ -25,7 +25,7 @@ pub struct Announcement {
     /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Canonical note of the checkpoint.
+    /// The signed checkpoint, as canonical C2SP note text.
     #[n(1)]
     pub note: String,
     /// Index of the first entry.
@@ -184,10 +184,10 @@ pub enum AnnouncementError {
     #[error(transparent)]
     Note(#[from] NoteVerifyError),
     /// No entries, too many, or too many hashes.
-    #[error("entry or frontier count out of bounds")]
+    #[error("announcement has no entries, or too many entries or Merkle frontier hashes")]
     Count,
     /// The frontier does not fit the first index.
-    #[error("frontier does not match the first index")]
+    #[error("the announcement's Merkle frontier does not match the index of its first entry")]
     Frontier,
     /// An entry does not fit its leaf.
     #[error(transparent)]

@@ -16,7 +16,7 @@ pub const HEADS_PER_ANSWER_MAX: usize = 64;
 pub const STRETCHES_PER_ANSWER: usize = 16;
 /// Maximum number of queries in one comparison. The rest waits for the next comparison.
 pub const QUESTIONS_PER_COMPARISON_MAX: usize = 128;
-/// Notes asked for in one request.
+/// Maximum number of signed checkpoints in one request.
 pub const NOTES_PER_REQUEST_MAX: usize = 16;
 
 /// A range of log ids, with a digest of a hub's heads in that range.

@@ -143,7 +143,7 @@ pub struct UnverifiedNote {
     keys: LogKeys,
 }
 
-/// Why a note is refused.
+/// Why a signed checkpoint is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoteVerifyError {
@@ -151,7 +151,7 @@ pub enum NoteVerifyError {
     #[error(transparent)]
     Malformed(NoteError),
     /// No key period of the roster covers it.
-    #[error("note is not signed by keys that the roster names for its time")]
+    #[error("checkpoint is not signed by the keys that the roster lists for its time stamp")]
     UnknownKeys,
     /// A signature fails.
     #[error("a checkpoint signature does not verify")]

@@ -7,7 +7,7 @@ use crate::sync::steady::SteadyClock;
 
 pub use self::DueLeaf as Due; // former name
 
-/// A change in another log is named by a HEADS leaf within this time, in seconds.
+/// Maximum delay before this hub confirms another log's growth in a HEADS leaf, in seconds.
 pub const HEADS_DUE_S: u64 = 60;
 /// A HEADS leaf is written at least this often, in seconds.
 pub const HEADS_INTERVAL_S: u64 = 600;
@@ -19,7 +19,7 @@ pub const SLOT_S: u64 = 600;
 pub enum DueLeaf {
     /// A HEADS leaf over all other logs.
     Heads,
-    /// The slot leaf of the slot that began at the given time, also when empty.
+    /// The leaf with this hub's receipts and other statements for one time slot. Written even if there are none.
     Slot {
         /// First second of the slot.
         start: UnixSeconds,
@@ -42,7 +42,7 @@ impl Heartbeat {
         Self { clock, last_heads, change_since: None, last_slot: last_slot_start.map(|start| start.0 / SLOT_S) }
     }
 
-    /// Another log gained a leaf that is not HEADS, slot or backup.
+    /// Schedules a HEADS leaf, because another log gained a leaf other than a periodic one (HEADS, time slot or backup).
     pub fn noteworthy_change(&mut self, now: UnixSeconds) {
         let now = self.clock.read(now);
         self.change_since.get_or_insert(now);

@@ -118,7 +118,7 @@ pub fn verify_subtree_consistency(
     if new == *root { Ok(()) } else { Err(MerkleError::Root) }
 }
 
-/// Both roots that a consistency transcript *with explicit seed* leads to: of the prefix, and of the whole.
+/// Computes the older and the newer root from a consistency proof that includes its starting hash.
 ///
 /// Unlike the usual proof it does not assume the older root, so it can show that a signed older root is wrong.
 ///

@@ -1,4 +1,4 @@
-//! The one flush in flight: persisted, fenced, signed, and persisted with its note, in that order.
+//! The steps of a flush: persist the leaves, update the anti-rollback fence, sign, then persist the signed checkpoint.
 
 use super::callers::{AppendState, PendingAppend};
 use super::start::{FenceValue, Head, WriterTime};
@@ -7,7 +7,6 @@ use crate::ids::LeafIndex;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 
-/// The stage of the current flush.
 pub(super) enum FlushStage {
     Idle,
     Persisting(InFlightFlush),

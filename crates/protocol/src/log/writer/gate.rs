@@ -1,4 +1,4 @@
-//! The start-up gate: nothing is signed before it is plausible that this disk holds the newest state of the log.
+//! The start-up check (gate), which blocks signing until the local database appears to hold the newest state of the log.
 //!
 //! A database restored from a backup would otherwise sign a second root for a size that peers already hold.
 
@@ -24,11 +24,11 @@ pub enum PeerHeadReport {
 pub enum GateOpenReason {
     /// The roster has no other active hub.
     OnlyHub,
-    /// The fence matches the database, all connected peers were asked, and one confirmed (a majority, if the data is old).
+    /// The anti-rollback fence matches, all connected peers were asked, and one confirmed (a majority, if the data is old).
     PeerConfirmed,
-    /// The fence matches the database, and no peer with a copy of the log responded in time.
+    /// The anti-rollback fence matches the database, and no peer with a copy of the log responded in time.
     NoPeerReachable,
-    /// The fence was unknown and enough peers confirmed.
+    /// The anti-rollback fence could not confirm the database, but enough peers did.
     MajorityConfirmed,
     /// Two local operators overrode the check.
     Override,
@@ -48,7 +48,7 @@ const NOTE_AGE_S_MAX: u64 = 1_800;
 
 pub(super) struct StartupGate {
     state: StartupGateState,
-    /// The fence equals the last signed or the pending head.
+    /// The anti-rollback fence equals the last signed or the pending head.
     good: bool,
     /// The last checkpoint is recent, which makes a restore from backup unlikely, so one peer's confirmation is enough.
     recent: bool,
@@ -78,7 +78,7 @@ impl StartupGate {
         let fenced =
             resume.fence.filter(|fence| fence.generation == config.origin.generation()).map(|fence| fence.head);
         let good = match resume.fence {
-            // A missing fence is normal only if the log has never been signed.
+            // A missing anti-rollback fence is normal only if the log has never been signed.
             None => resume.signed.is_none(),
             Some(_) => fenced.is_some() && (fenced == resume.signed || fenced == pending),
         };
@@ -185,7 +185,7 @@ impl StartupGate {
     }
 }
 
-/// Confirmations needed if the fence is unknown: max(2, floor(n/2)+1) for n active hubs, but at most n-1.
+/// Peer confirmations needed without a matching anti-rollback fence: max(2, floor(n/2)+1) of n active hubs, at most n-1.
 pub fn answers_needed(active_hubs: usize) -> usize {
     (active_hubs / 2 + 1).max(2).min(active_hubs.saturating_sub(1))
 }

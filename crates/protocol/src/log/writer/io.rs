@@ -58,7 +58,7 @@ pub enum LogWriterInput {
     },
     /// Every connected peer has reported its head of this log or timed out.
     PeersAsked,
-    /// Two local operators open the gate. The executor logs it.
+    /// Two local operators override the start-up check, so that signing begins. The caller must log this.
     Override,
     /// A fork of this log was proven. The writer halts permanently.
     Convicted,
@@ -82,7 +82,7 @@ pub enum WriterStep {
     Queue(AppendTicket),
     /// [`LogWriterOutput::Persist`].
     Persist,
-    /// [`LogWriterOutput::Fence`]: it could not be read or written.
+    /// [`LogWriterOutput::Fence`]: the anti-rollback fence could not be read or written.
     Fence,
     /// [`LogWriterOutput::Fence`] found an unexpected value, so another process is writing this log. The writer halts permanently.
     FenceConflict,
@@ -99,7 +99,7 @@ pub enum LogWriterOutput {
     Queue(AppendTicket),
     /// Write leaves, tiles, frontier and pending head in one synced batch; drop the tickets from the durable queue.
     Persist(Flush),
-    /// Compare and swap the fence value.
+    /// Atomically replace the anti-rollback fence, if it still has the expected value.
     Fence {
         /// Expected value.
         old: Option<FenceValue>,
@@ -110,10 +110,10 @@ pub enum LogWriterOutput {
     Sign {
         /// What to sign.
         checkpoint: Checkpoint,
-        /// Time stamp for both lines.
+        /// The time stamp that both signatures cover.
         timestamp: UnixSeconds,
     },
-    /// Write the note and clear the pending head in one synced batch.
+    /// Store the signed checkpoint and clear the pending head in one synced batch.
     PersistNote(SignedCheckpoint),
     /// Report the outcome of an append to its caller.
     Answer {
@@ -153,10 +153,10 @@ pub enum LogWriterOutput {
     /// The fence records a head that neither the database nor the responding peers have, so signing could fork the log. Signing
     /// stays disabled until the leaves are found, or two operators confirm that the head was never announced.
     Unaccounted {
-        /// The head recorded in the fence.
+        /// The head recorded in the anti-rollback fence.
         head: Head,
     },
-    /// Signing has stopped, because another writer changed the fence or a fork was proven.
+    /// Signing has stopped, because another writer changed the anti-rollback fence or a fork was proven.
     Halted,
 }
 

@@ -62,7 +62,7 @@ impl LaneQueues {
         }
     }
 
-    /// Ends the wait of everything in the normal lane. Urgent appends still go first.
+    /// Makes all queued normal-priority appends due now. Urgent appends still go first.
     pub(super) fn expedite(&mut self) {
         self.expedited = self.normal.len();
     }

@@ -60,7 +60,7 @@ pub struct WriterTiming {
     pub urgent_per_second: u32,
     /// How long a caller waits for a signature before it gets `AppendOutcome::Pending`.
     pub sign_wait_ms: u64,
-    /// How long the start-up check waits for a peer if the fence matches the database.
+    /// How long the start-up check waits for a peer if the anti-rollback fence matches the database.
     pub gate_wait_ms: u64,
     /// Pause before a failed command is repeated.
     pub retry_ms: u64,
@@ -91,7 +91,7 @@ pub struct WriterConfig {
     pub active_hubs: usize,
     /// Timing and rate limits.
     pub pace: WriterTiming,
-    /// Checks what the token signed.
+    /// Verifies each signature from the signing token before it is published.
     pub verifier: Arc<dyn SignatureVerifier + Send + Sync>,
 }
 
@@ -100,9 +100,9 @@ pub struct WriterConfig {
 pub struct WriterResumeState {
     /// Frontier over all persisted leaves, recomputed from the tiles.
     pub frontier: Frontier,
-    /// Head of the newest persisted note.
+    /// The size and root of the newest stored signed checkpoint.
     pub signed: Option<Head>,
-    /// Time stamp of that note.
+    /// The time stamp of the newest stored signed checkpoint.
     pub signed_at: Option<UnixSeconds>,
     /// A head that was persisted but not yet signed.
     pub pending: Option<UnsignedHead>,

@@ -116,7 +116,7 @@ impl MispSchema {
     }
 }
 
-/// Roles that a key gives to everything below it.
+/// The roles that all fields nested under this JSON key inherit.
 fn of_subtree(key: &str) -> FieldRoles {
     match key {
         "Orgc" | "Org" => FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC,

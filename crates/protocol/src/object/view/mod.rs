@@ -1,4 +1,4 @@
-//! View payloads: what one audience gets of an object, and how a recipient checks it against the PUBLISH.
+//! Views: the part of an object that one audience receives, and its verification against the PUBLISH log record.
 //!
 //! A full copy ships the seed and all units in document order; the recipient rebuilds the whole tree. A redacted copy
 //! ships disclosed units with their salts, and hashes of the largest subtrees that hold nothing disclosed.
@@ -46,7 +46,7 @@ impl VerifiedView {
         Ok(Self { share, units: object.units, full: Some(FullPart { seed, native_digest: object.native_digest }) })
     }
 
-    /// The share that it was verified against.
+    /// The PUBLISH record that this view was verified against.
     pub fn share(&self) -> &PublishShare {
         &self.share
     }
@@ -79,7 +79,7 @@ impl VerifiedView {
         self
     }
 
-    /// Digest of the native bytes at the origin; full copies only.
+    /// The digest of the origin's original document. Only unredacted copies have it.
     pub fn native_digest(&self) -> Option<&[u8; 32]> {
         self.full.as_ref().map(|full| &full.native_digest)
     }
@@ -122,7 +122,7 @@ pub enum ViewError {
     #[error("number of hashes does not fit the disclosed leaves")]
     RestCount,
     /// The tree rebuilt from a full copy has the wrong size.
-    #[error("attribute tree has {found} leaves where the share says {expected}")]
+    #[error("attribute tree has {found} leaves, but the PUBLISH record declares {expected}")]
     PaddedCount {
         /// Leaves of the tree as rebuilt.
         found: u64,
@@ -132,8 +132,8 @@ pub enum ViewError {
     /// Something was altered, added, moved or marked differently.
     #[error("view does not belong to the published object: root differs")]
     Root,
-    /// The share claims a weaker marking than a unit has.
-    #[error("the share's marking is weaker than that of a disclosed unit")]
+    /// The PUBLISH record declares a less strict marking than a disclosed unit has.
+    #[error("the PUBLISH record's marking is less strict than that of the disclosed content")]
     ShareMarkingTooWeak,
     /// The object exceeds a limit, has duplicate paths, or has an inconsistent coarser form.
     #[error(transparent)]

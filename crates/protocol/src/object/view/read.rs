@@ -18,7 +18,7 @@ use crate::object::subtrees::{Node, Subtrees};
 use crate::object::tree_leaf::{LeafContent, LeafHasher, parent};
 use crate::object::units::Units;
 
-/// Verifies a payload against the share of its PUBLISH.
+/// Verifies a received payload against its PUBLISH log record.
 ///
 /// # Errors
 /// A [`ViewError`] for anything that the originator did not commit to, and for a share whose marking is weaker than

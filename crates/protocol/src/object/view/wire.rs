@@ -113,7 +113,7 @@ fn at_most<'b, C, T: Decode<'b, C>>(
 ) -> Result<Vec<T>, decode::Error> {
     let at = d.position();
     let number = d.array()?.filter(|number| *number <= max as u64);
-    let number = number.ok_or_else(|| decode::Error::message("more attributes or steps than the limit").at(at))?;
+    let number = number.ok_or_else(|| decode::Error::message("too many attributes, or a path is too deep").at(at))?;
     let mut members = Vec::with_capacity(number as usize + spare);
     for _ in 0..number {
         members.push(T::decode(d, ctx)?);

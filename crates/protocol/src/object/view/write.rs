@@ -16,7 +16,7 @@ use crate::object::unit::{Attribute, Unit};
 
 /// Encoded payloads up to this size are cached.
 const KEPT_BYTES_MAX: usize = 16 << 20;
-/// An object with more values would exceed that size, so nothing of it is buffered.
+/// Objects with more values than this would exceed `KEPT_BYTES_MAX`, so their encoding is never buffered.
 const KEPT_VALUES_MAX: usize = 1 << 19;
 
 /// The part of an object that is disclosed to one audience. Its encoding is the payload of an envelope.

@@ -1,4 +1,4 @@
-//! Fetching what is missing: one peer at a time for each log, package by package.
+//! Fetches missing log entries in packages of up to 256, from one peer at a time per log.
 
 use super::mirror::ActiveLogFetch;
 use super::{MirrorCommit, ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};

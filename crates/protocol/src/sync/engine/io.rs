@@ -71,7 +71,7 @@ pub enum SyncEngineInput {
     Notes {
         /// The peer.
         from: HubId,
-        /// Note per log.
+        /// The signed checkpoint of each log.
         notes: Vec<(LogId, String)>,
     },
     /// A peer's response to [`SyncEngineOutput::AskPath`].
@@ -85,7 +85,7 @@ pub enum SyncEngineInput {
         /// The inclusion proof, or `None` if the peer does not have that history.
         path: Option<LeafPath>,
     },
-    /// A package of a fetch under way.
+    /// A batch of log entries that arrived for a running fetch.
     Package {
         /// The peer.
         from: HubId,
@@ -136,7 +136,7 @@ pub enum SyncEngineOutput {
         /// The checkpoints to request, at most `NOTES_PER_REQUEST_MAX`.
         wanted: Vec<WantedNote>,
     },
-    /// Ask a peer for a range of entries as packages under the given head.
+    /// Request a range of log entries from a peer, with proofs that they belong to the tree of size `head`.
     Fetch {
         /// The peer.
         peer: HubId,
@@ -237,6 +237,6 @@ pub struct MirrorCommit {
 pub struct MirrorState {
     /// Frontier of the stored leaves.
     pub frontier: Frontier,
-    /// The largest checkpoint that they are known to be consistent with.
+    /// The largest checkpoint that the stored leaves are known to be consistent with.
     pub head: Option<SignedCheckpoint>,
 }
