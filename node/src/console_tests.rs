@@ -306,7 +306,7 @@ async fn the_plan_of_a_list_shows_its_columns_and_lines() {
     let list = "# TLP:GREEN\nHost,Reason,Ticket,Victim\nlogin.bad.example,Phishing,4711,\n";
     let plan = operator.submit("/release", &[("text", list), ("columns", "Reason=comment")]).await;
     let page = operator.get(&plan).await.text();
-    for expected in ["How the list was read", "comment (as you said)", "unknown, not shared", "header, not shared"] {
+    for expected in ["How the list was read", "comment (set by you)", "unknown, not shared", "header, not shared"] {
         assert!(page.contains(expected), "{expected}");
     }
     let refused = operator.post("/release", &[("text", list), ("columns", "Victim=indicator")]).await;

@@ -44,7 +44,7 @@ pub struct BlockListEntry {
     pub tlp: Tlp,
     /// When it expires, in POSIX seconds.
     pub valid_until: Option<u64>,
-    /// Whole lines; `None` if it is on a warning list or must not be blocked.
+    /// The value's lines in the block list; `None` if the value is on a warning list or must not be blocked.
     pub lines: Option<Box<str>>,
 }
 
@@ -111,7 +111,7 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     };
     let mut values: Vec<BlockListValue> = indicator.observables.iter().filter_map(listed).collect();
     if type_name == "domain|ip" {
-        // Each half has rules of its own, so that one can leave the list without the other.
+        // Each half of a composite value gets its own rules, so that either can be removed from the list separately.
         for value in &mut values {
             let half = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
             if has_rules(half, &value.text) {

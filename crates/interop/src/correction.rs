@@ -1,4 +1,4 @@
-//! Corrections that a reviewer makes to a held document.
+//! Corrections that a reviewer makes to a document that is held for review.
 
 use std::collections::BTreeSet;
 

@@ -13,9 +13,9 @@ use crate::fields::{seconds, text};
 use crate::json::keys;
 use crate::observable::{Observable, in_text};
 
-/// Shorter prose, such as "phishing", is written by many people.
+/// Minimum length of fingerprinted prose. Shorter texts, such as "phishing", occur in unrelated documents.
 const PROSE_BYTES_MIN: usize = 24;
-/// Shorter values and names recur by chance.
+/// Minimum length of fingerprinted values and names. Shorter ones recur by chance.
 const VALUE_BYTES_MIN: usize = 4;
 /// Entries of public catalogues, which unrelated documents share with their ids.
 const CATALOGUE_TYPES: [&str; 6] =
@@ -167,7 +167,7 @@ fn of_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
         .collect()
 }
 
-/// STIX has milliseconds, and a correction may follow within one second.
+/// Parses a time to milliseconds, because a STIX object may be corrected within the same second.
 fn milliseconds(text: &str) -> Option<i64> {
     let precise = text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
     precise.or_else(|| i64::try_from(seconds(text)?).ok()?.checked_mul(1_000))

@@ -46,7 +46,7 @@ pub enum FormatCategory {
 
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
-    /// Media type of its documents, as a PUBLISH names it.
+    /// The media type of this format's documents, as stated in PUBLISH log entries.
     fn media_type(&self) -> &'static str;
 
     /// The name that `--format` takes. By default the [`short_name`] of its media type.
@@ -72,7 +72,7 @@ pub trait Format {
     /// Wraps a raw file in a document with this title, and returns whether it did. By default the file is returned unchanged.
     ///
     /// # Errors
-    /// A file that the format cannot hold.
+    /// Fails if the format cannot wrap the file.
     fn wrap(&self, file: Vec<u8>, _title: &str) -> Result<(Vec<u8>, bool), IntakeError> {
         Ok((file, false))
     }
@@ -106,7 +106,7 @@ pub trait Format {
     /// Propagates the detectors' restrictions to dependent units, such as relationships. It only tightens markings.
     ///
     /// # Errors
-    /// Markings that grow beyond their limits.
+    /// Fails if a merged marking exceeds its size limits.
     fn restrict_dependents(&self, _object: &mut CtiObject) -> Result<(), ParseError> {
         Ok(())
     }
@@ -156,7 +156,7 @@ pub trait Format {
     /// Turns a decoded file into the document that is parsed. By default it is left as it is.
     ///
     /// # Errors
-    /// A file that is not of this format.
+    /// Fails if the file is not of this format.
     fn normalise(&self, text: Vec<u8>, _hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         Ok(NormalisedDocument { document: text, lacks_timestamp: false })
     }

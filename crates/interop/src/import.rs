@@ -12,7 +12,7 @@ use crate::registry::Formats;
 const LIST: &str = "list";
 const TITLE_CHARS_MAX: usize = 1_000;
 const AS_FILE: &str =
-    "`--format file` reads it for labels and shares it unchanged; what cannot be read also needs `--not-inspected`";
+    "`--format file` scans it for labels and shares it unchanged; add `--not-inspected` if it cannot be scanned";
 const AS_CSV: &str = "save the indicators as .docx, .xlsx, .ods or CSV and publish that; `--format file` shares it unchanged as a signed file";
 const NO_LIST: &str = "it is text, but neither rules nor a list of indicators";
 /// Magic bytes of unsupported file types, with descriptions for error messages.
@@ -108,7 +108,7 @@ impl Formats {
     /// Like [`Formats::import`], with overrides for the columns of a list.
     ///
     /// # Errors
-    /// As [`Formats::import`]; a column that the file does not have, or that names victims.
+    /// As [`Formats::import`]. Also fails if an overridden column does not exist or names victims.
     pub fn import_with_columns(
         &self,
         file: Vec<u8>,
@@ -122,7 +122,7 @@ impl Formats {
     /// Like [`Formats::import`], with options for a list.
     ///
     /// # Errors
-    /// As [`Formats::import_with_columns`]; an encoding for a file that is not a list.
+    /// As [`Formats::import_with_columns`]. Also fails if an encoding is given for a file that is not a list.
     pub fn import_with_options(
         &self,
         file: Vec<u8>,
@@ -233,7 +233,8 @@ impl Formats {
                 let names =
                     self.names().filter(|name| !["sightings", "attachment", "sigma", "yara", "file"].contains(name));
                 let cause = format!("it is JSON, but of none of the formats {}", names.collect::<Vec<_>>().join(", "));
-                let hint = "`--format NAME` shows what that format misses; `--format file` shares it unchanged";
+                let hint =
+                    "`--format NAME` shows why it is invalid in that format; `--format file` shares it unchanged";
                 Err(IntakeError::new(cause, hint))
             }
             Err(error) if text.trim_ascii_start().starts_with(b"<") => {

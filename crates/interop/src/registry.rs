@@ -63,7 +63,7 @@ impl Formats {
         self.0.iter().find(|format| format.recognises(&sample)).map(Arc::as_ref)
     }
 
-    /// The format of an object, by the media type that its share names.
+    /// Looks up a format by an object's media type.
     ///
     /// # Errors
     /// [`RebuildError::MediaType`] if none is registered.

@@ -131,7 +131,7 @@ pub struct MarkedSighting {
 pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
     // The container reveals only that a batch exists.
     let empty = HandlingRules { exercise, ..no_limits() };
-    let marking = Marking::stated(empty).expect("it has no list or text that could be too long");
+    let marking = Marking::stated(empty).expect("a marking without lists or texts is within the limits");
     let key = |name: &str| PathStep::Key(name.into());
     let text = |path: Vec<PathStep>, text: String| Attribute { path, value: format!("\"{text}\"") };
     let attributes = vec![text(vec![key("uuid")], uuid.hyphenated()), text(vec![key("timestamp")], made.0.to_string())];

@@ -81,7 +81,7 @@ impl Topic {
         };
         let mentioned = tokens(&passage.text).filter_map(|token| match token.as_bytes().first()? {
             b'C' | b'c' => Self::new(TopicKind::Vulnerability, &cve_id(token)?),
-            // Devices have such names too: only the numbers that ATT&CK uses count.
+            // Device models have similar names, so accept only the range of numbers that ATT&CK uses.
             b'T' if is_technique_id(token) && ("T0800".."T1700").contains(&token) => {
                 Self::new(TopicKind::Technique, token)
             }

@@ -6,7 +6,7 @@ use thiserror::Error;
 use crate::extract::ExtractionError;
 use crate::intake::IntakeError;
 
-/// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
+/// Identifies a unit or a restriction hint by its content, in every version of its object that leaves it unchanged.
 pub type Fingerprint = [u8; 16];
 
 /// A problem that was resolved in the most restrictive way, and that the publisher should fix.
@@ -14,7 +14,7 @@ pub type Fingerprint = [u8; 16];
 #[non_exhaustive]
 pub enum Warning {
     /// Two labels of one scheme on one element.
-    #[error("several {scheme} labels on one {place}: the strictest counts")]
+    #[error("several {scheme} labels on one {place}: the strictest applies")]
     SeveralLabels {
         /// `TLP` or `PAP`.
         scheme: &'static str,
@@ -22,7 +22,7 @@ pub enum Warning {
         place: String,
     },
     /// A label that cannot be trusted; the unit is held for review.
-    #[error("label `{label}` of {place} is not written as its standard demands: held for review as TLP:RED")]
+    #[error("label `{label}` of {place} has a non-standard spelling: held for review as TLP:RED")]
     HeldLabel {
         /// The label, control characters escaped.
         label: String,
@@ -38,19 +38,19 @@ pub enum Warning {
         place: String,
     },
     /// A sharing group without a UUID, which only its source server can identify.
-    #[error("sharing group of this {place} has no UUID: limited to the own organisation")]
+    #[error("sharing group of this {place} has no UUID: limited to this hub's organisation")]
     SharingGroupWithoutUuid {
         /// The affected element.
         place: String,
     },
     /// A distribution level that does not exist.
-    #[error("unknown distribution of this {place}: limited to the own organisation")]
+    #[error("unknown distribution of this {place}: limited to this hub's organisation")]
     UnknownDistribution {
         /// The affected element.
         place: String,
     },
-    /// A distribution that allows less than the label.
-    #[error("distribution of this {place} allows less than its {label}: read as {floor}")]
+    /// A MISP distribution level that is stricter than the TLP label.
+    #[error("distribution of this {place} is stricter than its {label}: read as {floor}")]
     NarrowedByDistribution {
         /// The affected element.
         place: String,
@@ -66,9 +66,7 @@ pub enum Warning {
         place: String,
     },
     /// A sharing group beside a distribution that does not use it.
-    #[error(
-        "this {place} names a sharing group that its distribution does not use: limited to that group all the same"
-    )]
+    #[error("this {place} names a sharing group that its distribution does not use: still limited to that group")]
     UnusedSharingGroup {
         /// The affected element.
         place: String,
@@ -141,7 +139,7 @@ pub enum Warning {
         "attributes listed outside their object (`object_id`) and proposals outside their attribute (`old_id`) stay at this hub, because their marking is unknown; export the event without flattening"
     )]
     Detached,
-    /// A sign of restriction outside the format's label fields.
+    /// A restriction hint outside the format's label fields.
     #[error(
         "{place} {sign}: {} is {}",
         if *is_whole { "the whole object" } else { "its element" },
@@ -150,17 +148,17 @@ pub enum Warning {
     Sign {
         /// Its field and unit.
         place: String,
-        /// A description of the sign that does not quote it.
+        /// A description of the restriction hint that does not quote it.
         sign: String,
         /// Whether it governs the whole object.
         is_whole: bool,
         /// Whether a person has to decide.
         is_held: bool,
     },
-    /// Signs of restriction that await review.
-    #[error("`cresset review answer` with `--label` or `--false-alarm` settles {} sign(s) of restriction", .0.len())]
+    /// Restriction hints that await review.
+    #[error("{} sign(s) of restriction need review: run `cresset review answer` with `--label` or `--false-alarm`", .0.len())]
     OpenSigns(Vec<Fingerprint>),
-    /// The number of signs that a reviewer has answered.
+    /// The number of restriction hints that a reviewer has answered.
     #[error("a reviewer has answered {0} sign(s) of restriction")]
     AnsweredSigns(usize),
     /// A field that was split off into a restricted unit.
@@ -211,7 +209,7 @@ pub enum Warning {
     #[error("{0} further invalid objects are not published")]
     MoreInvalidObjects(usize),
     /// A list of the organisations or users who may see an object on the platform that it comes from.
-    #[error("`{field}` limits {place} to some organisations or users: it stays with the own organisation")]
+    #[error("`{field}` limits {place} to some organisations or users: it stays within this hub's organisation")]
     LimitedAtSource {
         /// The property, control characters escaped.
         field: String,
@@ -220,7 +218,7 @@ pub enum Warning {
     },
     /// An unlabelled object that only restricted objects refer to.
     #[error(
-        "{place} has no TLP of its own, and a {floor} object contains it or alone names it: restricted with that object"
+        "{place} has no TLP of its own, and a {floor} object contains it or is its only referrer: restricted with that object"
     )]
     NamedByRestricted {
         /// The object.
@@ -274,10 +272,10 @@ pub enum Warning {
         /// Its title, control characters escaped.
         rule: String,
     },
-    /// A sign that only the structure of a signed file shows.
+    /// A possible restriction in a column or metadata property of a file that is shared unchanged.
     #[error("a column or property of the file may restrict it or name victims: held for review")]
     UnclearSignInFile,
-    /// A signed file that could not be read for labels.
+    /// A file to be shared unchanged could not be scanned for labels.
     #[error("the file was not inspected for labels, because {reason}: {}", match is_accepted {
         true => "it is shared as its publisher labelled it",
         false => "it is held until you have read it yourself and pass `--not-inspected`",
@@ -289,7 +287,7 @@ pub enum Warning {
         is_accepted: bool,
     },
     /// No usable version.
-    #[error("event has no usable `timestamp`: version 0")]
+    #[error("event has no usable `timestamp`: its version is set to 0")]
     NoVersion,
     /// An attachment, whose content is not inspected.
     #[error("the content was not inspected for labels or personal data: it is shared as its publisher labelled it")]

@@ -1,4 +1,4 @@
-//! Splits alerts and messages into units. A sensor's asset and imagery are separate units, since they may need stricter markings.
+//! Splits alerts and messages into separately marked units. A sensor's asset and imagery get their own, which may be stricter.
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::UnitKind;
@@ -36,7 +36,7 @@ pub struct AlertFormat;
 pub struct MessageFormat;
 
 impl Alert {
-    /// Reads the alert in a view. The UUID, version and TLP come from the logged share, and override those in the document.
+    /// Reads the alert in a per-recipient view. The UUID, version and TLP of the log entry override those in the document.
     ///
     /// Returns `None` for another format, an invalid document, or the empty version that only supersedes an earlier one.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {

@@ -28,7 +28,7 @@ pub struct Message {
     /// The version of that object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about_version: Option<u64>,
-    /// For an acknowledgement, the deadline of the acknowledged version. It does not count for any other deadline.
+    /// For an acknowledgement, the alert deadline that it meets. It does not satisfy a different deadline of another version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
     /// One unit of that object, such as a MISP attribute.

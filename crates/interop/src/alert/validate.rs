@@ -106,7 +106,11 @@ impl Alert {
         let expected = format!("one of {}", SECTORS.join(", "));
         faults.list("sectors", &self.sectors, |sector| SECTORS.contains(&sector), &expected);
         let is_early_warning = self.kind == AlertKind::EarlyWarning;
-        faults.require("kind", is_early_warning == self.warns_of.is_some(), "an early warning is made from an alert");
+        faults.require(
+            "kind",
+            is_early_warning == self.warns_of.is_some(),
+            "`warns_of` is required in an early warning, and not allowed in other alerts",
+        );
         match &self.sensor {
             Some(sensor) => {
                 faults.require("sensor.kind", !sensor.kind.trim().is_empty(), "must not be empty");
@@ -166,7 +170,11 @@ impl Message {
         faults.uuid("about", self.about.as_deref());
         faults.uuid("unit", self.unit.as_deref());
         faults.require("about", self.about.is_some() || self.kind == MessageKind::Request, "is required");
-        faults.require("unit", self.unit.is_none() || self.about.is_some(), "needs the object that holds it");
+        faults.require(
+            "unit",
+            self.unit.is_none() || self.about.is_some(),
+            "requires `about`, the object that contains the unit",
+        );
         faults.require("at", self.at <= TIME_MAX, "must be in POSIX seconds");
         faults.text("text", &self.text, TEXT_CHARS_MAX);
         faults.require("text", !self.is_receipt() || self.text.is_empty(), "must be empty in an acknowledgement");

@@ -12,7 +12,7 @@ pub const ASSET_FILE_BYTES_MAX: usize = 4 << 20;
 /// Reads a list or table of assets. In a table, only the columns `networks`, `domains` and `products` are read.
 ///
 /// # Errors
-/// The first entry that is invalid, with its line and column.
+/// Fails at the first invalid entry, reporting its line and column.
 pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
     let table = read_rows(file, ASSET_FILE_BYTES_MAX, |heading| AssetKind::of_heading(heading).is_some())?;
     let columns: Option<Vec<Option<AssetKind>>> =

@@ -121,7 +121,7 @@ impl Asset {
     /// Reads a cell with any number of entries.
     ///
     /// # Errors
-    /// The first entry that [`Self::read`] refuses.
+    /// Fails at the first entry that [`Self::read`] rejects.
     pub fn read_list(kind: AssetKind, cell: &str) -> Result<Vec<Self>, AssetError> {
         let mut assets = Vec::new();
         let items = list_items(cell).flat_map(|item| item.split(move |c| c == ',' && kind != AssetKind::Product));

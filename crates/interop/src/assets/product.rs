@@ -76,7 +76,7 @@ impl Product {
 
     fn of_words(text: &str) -> Option<Self> {
         let is_number = |word: &str| word.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit());
-        // `Windows 10` and `Office 365` are names.
+        // A version needs a dot, because the numbers in `Windows 10` and `Office 365` are part of the name.
         let last_word = || text.rsplit_once(' ').filter(|(_, last)| is_number(last) && last.contains('.'));
         let parts = text.rsplit_once('@').filter(|(_, last)| is_number(last.trim())).or_else(last_word);
         let name = parts.map_or(text, |(name, _)| name).split_whitespace().collect::<Vec<_>>().join(" ");

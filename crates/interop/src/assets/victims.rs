@@ -38,7 +38,7 @@ pub enum UnitVisibility {
 /// The units of a view that are about victims, bystanders or unknown persons. It is the same for all organisations.
 #[derive(Debug)]
 pub struct VictimUnits {
-    /// In the order of the view.
+    /// The victim units, in the order in which the view lists them.
     entries: Vec<VictimUnit>,
     /// How many elements have identifiers.
     elements: usize,
@@ -79,7 +79,7 @@ impl VictimUnits {
                 first.path.iter().filter_map(|step| if let PathStep::Uuid(id) = step { Some(*id) } else { None });
             let mut around: Vec<ElementUuid> =
                 is_all_protected.then_some(None).into_iter().chain(uuids.map(Some)).collect();
-            // What somebody proposes or quotes inside an element need not be about the same victim.
+            // A proposal or quotation may concern another victim than its enclosing element does.
             if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
                 around.clear();
             }
@@ -115,7 +115,7 @@ impl VictimUnits {
     pub fn select(&self, assets: &Assets) -> Vec<UnitVisibility> {
         let is_inside = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
         let inside: Vec<bool> = self.entries.iter().map(is_inside).collect();
-        // For each element, whether it has a victim inside, and one outside.
+        // For each element: whether it has a victim within the organisation's assets, and whether it has one outside them.
         let mut sides = vec![(false, false); self.elements];
         for (entry, is_inside) in self.entries.iter().zip(&inside).filter(|(entry, _)| !entry.identifiers.is_empty()) {
             for element in &entry.elements {

@@ -95,7 +95,7 @@ impl Format for AttachmentFormat {
         false
     }
 
-    /// The parser refuses unknown fields, so only the key has no role.
+    /// The parser rejects unknown fields, so the content key is the only field without a schema role.
     fn handles_unknown_fields(&self) -> bool {
         true
     }

@@ -24,7 +24,7 @@ pub(super) const MEMBER_STATES: [&str; 27] = [
     "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
 ];
 
-/// Everything but public suffixes and national sites. It is built on first use.
+/// The built-in benign values, except public suffixes and national sites. Built on first use.
 pub(super) static BUILT_IN: LazyLock<GuardIndex> = LazyLock::new(|| {
     let mut unpacked = String::new();
     // Cannot fail: the data is compiled in, and a test checks its last section.

@@ -1,4 +1,4 @@
-//! What a hub may declare as its country's sites (`protocol-spec/21-declared-sites.md`). Sender and receiver apply the same rules.
+//! Validates the benign national sites that a hub declares, at sender and receiver (`protocol-spec/21-declared-sites.md`).
 
 use cresset_protocol::ids::Country;
 use ipnet::IpNet;
@@ -34,7 +34,7 @@ pub enum SiteError {
     /// A network that is too wide.
     #[error("it is wider than /{0}")]
     TooWide(u8),
-    /// A limit, and what it counts.
+    /// The declaration exceeds a limit: the maximum, and the name of the items counted.
     #[error("a hub can declare at most {0} {1}")]
     TooMany(usize, &'static str),
 }
@@ -67,7 +67,7 @@ impl SiteChecker {
         if suffix_len(name) >= name.len() {
             return Err(SiteError::Shared(BenignCategory::PublicSuffix));
         }
-        // The index reports shared hosting only for the names below it.
+        // Look up a dummy subdomain, because the index reports shared hosting only for subdomains of the hosting domain.
         let subdomain = format!("_.{name}");
         let mut matches = NameMatches::default();
         BUILT_IN.name(&subdomain, &mut matches);
@@ -105,7 +105,7 @@ fn count(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), Si
     if *counter > limit { Err(SiteError::TooMany(limit, what)) } else { Ok(()) }
 }
 
-/// The sites that an operator has refused.
+/// Sites that were declared as benign, but that this hub's operator has rejected.
 #[derive(Debug)]
 pub struct RefusedSites(GuardIndex);
 

@@ -1,4 +1,4 @@
-//! Guarded names, networks and other values from one source, indexed so that a miss costs one or two lookups.
+//! An index of the benign names, networks and other values from one source. A miss costs one or two lookups.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! MISP warning lists, prepared for the guard.
+//! Indexes MISP warning lists for the benign-value guard, which keeps harmless values off block lists.
 //!
 //! MISP matches a list of host names against every subdomain and URL. For a ranking or a list of hosting services that would hide
 //! every phishing page on them, so the guard recognises those lists by their names and applies them as it does its built-in data.

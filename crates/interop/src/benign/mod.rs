@@ -34,9 +34,9 @@ pub use reason::{BenignCategory, BenignReason, BenignRelation};
 
 pub use self::{BenignCategory as Category, BenignReason as Reason, BenignRelation as Relation}; // former names
 
-/// The widest IPv4 network that may be listed.
+/// The shortest IPv4 prefix allowed on a block list.
 pub const IPV4_PREFIX_MIN: u8 = 16;
-/// The widest IPv6 network that may be listed: what a registry gives to one provider.
+/// The shortest IPv6 prefix allowed on a block list: the size of one provider's allocation.
 pub const IPV6_PREFIX_MIN: u8 = 29;
 
 static BUILT_IN_DIGEST: LazyLock<[u8; 32]> =
@@ -52,7 +52,7 @@ pub struct LocalValues {
     pub constituents: Vec<Observable>,
     /// Operators' benign values. A name covers all its subdomains.
     pub benign: Vec<Observable>,
-    /// Exceptions that may be listed. A network covers its addresses except own and benign ones; a name covers only itself.
+    /// Exceptions that may be blocked. A network covers its addresses, except `own` and `benign` ones; a name only itself.
     pub allowed: Vec<Observable>,
     /// Declared sites, with the domain of each declaring hub. A name covers its subdomains, except those of tenants.
     pub declared: Vec<(String, Vec<Observable>)>,
@@ -123,7 +123,7 @@ impl Guard {
         self.lists.lists()
     }
 
-    /// Why a value must not be listed; `None` if it may be.
+    /// Why a value must be kept off block lists; `None` if it may be blocked.
     pub fn check(&self, value: &Observable) -> Option<BenignReason> {
         let reason = match value {
             Observable::Address(address) => self.network((*address).into()),
@@ -140,7 +140,7 @@ impl Guard {
             .filter(|_| !self.allowed.contains(value))
     }
 
-    /// Returns a reason if any of the indicator's values is guarded. Detection rules are never guarded.
+    /// Returns a reason if any of the indicator's values is known to be benign. Detection rules are not checked.
     pub fn check_indicator(&self, indicator: &Indicator) -> Option<BenignReason> {
         let Indicator { type_name, value, observables, .. } = indicator;
         if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {

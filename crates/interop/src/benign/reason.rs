@@ -1,4 +1,4 @@
-//! Why a value is guarded.
+//! Why a value is considered benign and kept off block lists.
 
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Display for BenignCategory {
     }
 }
 
-/// How a value relates to the entry that guards it.
+/// How a value relates to the benign entry that it matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BenignRelation {
@@ -74,7 +74,7 @@ pub enum BenignRelation {
     Same,
     /// It is a subdomain, address or URL of this entry.
     Within(String),
-    /// Blocking it would block a guarded name or address too. Which one is not said, because it may be a constituent's.
+    /// Blocking the value would also block a benign name or address, which is not named as it may be a constituent's.
     Contains,
 }
 

@@ -68,7 +68,7 @@ fn convert(formats: &Formats, view: &VerifiedView, purpose: EventPurpose) -> Res
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EventPurpose {
-    /// Attributes keep the UUIDs of their units.
+    /// The event is served to API readers. Attributes keep the UUIDs of their source units.
     Reading,
     /// See [`to_misp_for_server`].
     Server,
@@ -159,7 +159,7 @@ pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedVie
     let marking = units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone());
     let mut object = new_object(MISP_MEDIA_TYPE, share.uuid, version, marking, units, &[]);
     object.native_digest = [0; 32];
-    // No salt has to be secret: the tree never leaves this process.
+    // A zero seed is safe here, because the salted commitment tree never leaves this process.
     VerifiedView::of_own(object, share.suite, AttributeSeed::new([0; 32])).map_err(|_| RebuildError::Overfull)
 }
 
@@ -280,7 +280,7 @@ struct LossCounter {
     by_type: BTreeMap<String, usize>,
     skipped_values: usize,
     has_expiry: bool,
-    /// Whether texts are carried over, and how many are not.
+    /// Whether descriptions and notes are carried over into the event.
     has_texts: bool,
     omitted_texts: usize,
 }
@@ -291,7 +291,7 @@ impl LossCounter {
             UnitKind::Attribute => self.skipped_values += 1,
             UnitKind::Container | UnitKind::Tag => {}
             _ if texts(schema, unit, FieldRoles::TITLE | FieldRoles::CREATOR_NAME).next().is_some() => {}
-            // Single properties count with their element.
+            // A unit that is only a property of an element is not counted as a separate loss.
             UnitKind::Other if unit.uuid.is_none() || schema.unit_role(unit) == UnitRole::Derived => {}
             _ => {
                 let is_named = self.by_type.len() < TYPES_MAX || self.by_type.contains_key(&unit.type_name);
@@ -309,7 +309,7 @@ impl LossCounter {
             Some(if elements.is_empty() { rest } else { format!("{rest}, of {elements}") }),
             (self.omitted_texts > 0).then(|| format!("texts beyond the size limit ({})", self.omitted_texts)),
             (self.skipped_values > 0).then(|| format!("revoked or generalised values ({})", self.skipped_values)),
-            self.has_expiry.then(|| "until when indicators are valid".to_owned()),
+            self.has_expiry.then(|| "the expiry times of indicators".to_owned()),
         ];
         lines.into_iter().flatten().map(|what| Loss { what }).collect()
     }

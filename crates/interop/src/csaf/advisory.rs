@@ -34,7 +34,7 @@ impl Advisory {
     /// Reads the metadata of a CSAF document.
     ///
     /// # Errors
-    /// A document without a publisher, an ID or release dates.
+    /// Fails if the document lacks a publisher, an ID or release dates.
     pub fn read(document: &Value<'_>) -> Result<Self, ParseError> {
         let reason = "it lacks a publisher's namespace, a tracking ID or a release date";
         document.get("document").and_then(Self::of_head).ok_or(ParseError::NotThisFormat { format: "CSAF", reason })

@@ -86,7 +86,7 @@ fn is_condition_tag(line: &str) -> bool {
 /// Adds restrictions stricter than `around` from the texts in `value`, skipping members that match `is_apart`.
 ///
 /// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They can only restrict. Unclear
-/// signs, and signs about the whole advisory, are left to the later scan of the parsed object.
+/// restriction hints, and restriction hints about the whole advisory, are left to the later scan of the parsed object.
 pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut LabelCollector<'_>) {
     if let Some(text) = value.text() {
         let signs = signs::in_text(&text);

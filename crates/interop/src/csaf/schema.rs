@@ -48,7 +48,7 @@ impl Schema for CsafFormat {
         (unit.kind == UnitKind::Attribute).then_some(ValueType::of(ValueKind::Other))
     }
 
-    /// An advisory names what to protect, never what to block.
+    /// Always false: an advisory lists vulnerable products, not indicators to block.
     fn is_for_detection(&self, _: &Unit) -> bool {
         false
     }

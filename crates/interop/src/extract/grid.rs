@@ -36,7 +36,7 @@ struct Table {
     row: Vec<Cell>,
     /// The position of the open cell in the row.
     open: Option<usize>,
-    /// Whether a row has had several filled cells. Until then, the table may only be a frame around text.
+    /// Whether any row so far has several non-empty cells. If not, the table may be only a layout frame.
     has_columns: bool,
 }
 

@@ -164,7 +164,7 @@ impl AttachmentExtractor {
 /// within the limits, so a successful call also rules out a decompression bomb.
 ///
 /// # Errors
-/// A file that is encrypted, damaged, beyond a limit, or not an office document.
+/// Fails if the file is encrypted, damaged, too large, or not an office document.
 pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> {
     outside_cells_within(file, &mut { INFLATED_BYTES_MAX })
 }
@@ -184,7 +184,7 @@ pub(crate) struct DocumentText {
 }
 
 /// # Errors
-/// A file that is encrypted, damaged or beyond a limit.
+/// Fails if the file is encrypted, damaged or too large.
 pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
     let read = |sink: &mut TextCollector| {
         if is_zip(file) { office::read(sink, file, xml::CellHandling::Read) } else { pdf::read(sink, file) }

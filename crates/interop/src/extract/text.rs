@@ -8,7 +8,7 @@ use super::{CodePage, ExtractionError, LegacyText, Result, TextCollector, TextLo
 
 /// Bytes that decide whether a file without a byte order mark is UTF-16.
 const SAMPLE_BYTES: usize = 4096;
-/// Shorter runs of printable characters are mostly chance.
+/// The minimum length of a printable run in binary data. Shorter runs mostly occur by chance.
 const RUN_BYTES_MIN: usize = 6;
 
 /// Decodes UTF-8, UTF-16 with or without a byte order mark, or else Windows-1252. `None` for binary data.
@@ -51,7 +51,7 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<
             read_mail(sink, message)?;
         }
     } else if is_quoted_printable(text) {
-        // A piece of a mail without its headers.
+        // The text may be a quoted-printable mail fragment without headers.
         let decode = |piece: &str| mail::quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
         push_readings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;

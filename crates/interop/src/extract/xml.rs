@@ -11,7 +11,7 @@ use super::{ExtractionError, Result, TEXT_BYTES_MAX, TextCollector, TextLocation
 const DEPTH_MAX: usize = 256;
 const SHARED_STRINGS_MAX: usize = 2_000_000;
 const NAME_BYTES_MAX: usize = 256;
-/// Empty cells that are written out in a row, so that a value stays below its heading.
+/// Maximum number of consecutive empty cells written to keep values aligned with their column headings.
 const EMPTY_CELLS_MAX: usize = 64;
 /// Elements that hold the value of the property around them.
 const VALUES: [&str; 10] = ["Alt", "Bag", "Seq", "li", "lpstr", "lpwstr", "bstr", "bool", "i4", "value"];
@@ -208,7 +208,7 @@ impl XmlTextWalker<'_> {
             Some(scope) if scope.text.len() > TEXT_BYTES_MAX => Err(ExtractionError::TooLarge),
             Some(scope) => {
                 scope.text.push_str(text);
-                // A shared string or a repeated cell is larger than its XML.
+                // Charge the text to the budget, because a shared string or repeated cell expands beyond the size of its XML.
                 self.sink.spend(text.len())
             }
         }
@@ -244,7 +244,7 @@ fn property(name: &str) -> TextLocation {
 
 pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
     let mut all = element.attributes();
-    // The check for duplicates would keep every name.
+    // Disable the duplicate attribute check, which would keep every name in memory.
     all.with_checks(false);
     all.map_while(Result::ok).filter(|attribute| attribute.key.as_namespace_binding().is_none()).map(|attribute| {
         let unescaped = attribute.value.contains('&').then(|| unescape(&attribute.value).ok().map(Cow::into_owned));

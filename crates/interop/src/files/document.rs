@@ -66,10 +66,10 @@ pub(super) struct WrappedFile {
     /// A reviewer's `cresset:identifier` tags, by the UUID of the object or of a part.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) answers: BTreeMap<String, String>,
-    /// The publisher accepts that the hub cannot read all of a signed file for labels.
+    /// Whether the publisher accepts sharing the file although the hub cannot scan all of it for labels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) not_inspected: bool,
-    /// A reviewer has read a signed file and given its label.
+    /// Whether a reviewer has read the file and assigned its label.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reviewed: bool,
     /// The file, if it is text.
@@ -134,12 +134,14 @@ impl WrappedFile {
     }
 }
 
-/// Records that the publisher accepts content which the hub cannot inspect for labels. Otherwise such a file is held.
+/// Records that the publisher accepts content which cannot be scanned for labels. Otherwise the file is held for review.
 ///
 /// # Errors
-/// A document that is not a signed file.
+/// Fails unless the document wraps an uninterpreted file (`--format file`).
 pub fn accept_uninspected(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
-    let not_a_file = |_| IntakeError::new("only a signed file can go uninspected", "add `--format file`");
+    let not_a_file = |_| {
+        IntakeError::new("`--not-inspected` applies only to files that are shared unchanged", "add `--format file`")
+    };
     let mut accepted = Vec::new();
     for document in WrappedFile::each(FileKind::File, native) {
         WrappedFile { not_inspected: true, ..document.map_err(not_a_file)?.0 }.write(&mut accepted);

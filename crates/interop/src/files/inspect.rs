@@ -40,7 +40,7 @@ fn clear(signs: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { suspected: None, victim: false, ..signs }
 }
 
-/// Finds signs of restriction in table cells, using the column heading or the preceding cell as the field name.
+/// Finds restriction hints in table cells, using the column heading or the preceding cell as the field name.
 fn in_tables(text: &str) -> RestrictionSigns {
     let mut all = RestrictionSigns::default();
     // The current table's delimiter and column headings. A heading is `None` unless it affects handling, as `TLP` does.

@@ -23,7 +23,7 @@ pub(super) struct MarkedFile {
     pub(super) container: StatedHandling,
     /// The labels of each part.
     pub(super) stated: Vec<StatedHandling>,
-    /// Whether a signed file needs review, because it is unreadable or has an ambiguous sign of restriction.
+    /// Whether a signed file needs review, because it is unreadable or has an ambiguous restriction hint.
     pub(super) has_question: bool,
     pub(super) warnings: Vec<Warning>,
 }
@@ -163,7 +163,7 @@ pub(super) fn level(stated: &StatedHandling) -> Option<Tlp> {
     stated.held.map(|_| Tlp::Red).max(stated.tlp).max(stated.floor)
 }
 
-/// Whether the comments around a rule have an ambiguous sign of restriction, which may also apply to other rules.
+/// Whether the comments around a rule have an ambiguous restriction hint, which may also apply to other rules.
 pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
     let comments = match kind {
         FileKind::Sigma => text.split_inclusive('\n').filter(|line| line.starts_with('#')).collect(),

@@ -180,7 +180,7 @@ pub(super) fn header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -
 
 /// Rejects text that is too large, or has characters that only some tools treat as the end of a comment.
 pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
-    // Another hub can send more than intake accepts.
+    // Check the size again: files from other hubs have not passed this hub's import limits.
     if text.len() > FILE_BYTES_MAX {
         return Err(too_many("MiB", FILE_BYTES_MAX >> 20));
     }

@@ -361,7 +361,7 @@ fn resolve(items: &mut [SigmaItem]) {
                     *count += usize::from(*is_filter);
                     if *is_filter && *count > FILTERS_MAX {
                         let cause = format!("`{}` has more than {FILTERS_MAX} filters", printable(text));
-                        part.set_unloadable(RuleError::new(range.start, cause, "join them"));
+                        part.set_unloadable(RuleError::new(range.start, cause, "combine them into fewer filters"));
                     }
                 }
                 Some(None) => {

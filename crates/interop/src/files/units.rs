@@ -16,7 +16,7 @@ use crate::misp::server::indicators;
 
 /// Maximum `needs` entries per file: references, plus each rule's imports, template and global rules.
 const NEEDS_MAX: usize = 4 * REFERENCES_MAX;
-/// Most protected first.
+/// The identifier roles, most protected first.
 const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Bystander, IdentifierRole::Attacker];
 
 /// Builds one unit for the file and one for each part. Each is followed by its `cresset:identifier` tag, if it has one.
@@ -132,7 +132,7 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usi
                 }
                 _ => {}
             }
-            // Another hub can send more than intake accepts.
+            // Check the limits again: files from other hubs have not passed this hub's import checks.
             if references > NEEDS_MAX || texts.len() > PARTS_MAX + 2 {
                 return Err(RebuildError::Overfull);
             }

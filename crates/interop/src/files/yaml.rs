@@ -60,7 +60,6 @@ impl CopyBudget {
 }
 
 impl YamlNode {
-    /// A member of a map, unless it is null.
     pub(super) fn get(&self, key: &str) -> Option<&Self> {
         let member = self.members().iter().rfind(|(name, _)| name.text() == Some(key));
         member.map(|(_, value)| value).filter(|node| !matches!(node.value, YamlValue::Null))
@@ -120,7 +119,6 @@ impl YamlNode {
         Ok(())
     }
 
-    /// The items of a list, or the keys and values of a map.
     fn children(&self) -> impl Iterator<Item = &Self> {
         let items = if let YamlValue::List(items) = &self.value { items.as_slice() } else { &[] };
         items.iter().chain(self.members().iter().flat_map(|(key, value)| [key, value]))

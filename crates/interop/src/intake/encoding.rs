@@ -21,7 +21,7 @@ const TAR_SIGNATURE: std::ops::Range<usize> = 257..263;
 /// Unpacks gzip, converts UTF-16 and drops a byte order mark. Neither step produces more than `bytes_max`.
 ///
 /// # Errors
-/// Damaged gzip or UTF-16, another kind of archive, and text beyond the limit.
+/// Fails for damaged gzip or UTF-16, another kind of archive, or text larger than `bytes_max`.
 pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     if bytes.starts_with(GZIP) {
         bytes = gunzip(&bytes, bytes_max)?;

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 pub enum StatedLabel {
     /// No label.
     Absent,
-    /// No tag, but the title, a comment or a report names a level. That permits no release, and forbids adding a weaker label.
+    /// No tag, but free text names a TLP level. This does not permit sharing, and no weaker label may be added.
     InText(Tlp),
     /// A TLP tag.
     Tag(Tlp),

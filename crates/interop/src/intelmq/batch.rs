@@ -109,7 +109,7 @@ pub(super) fn batches_of_file(text: &[u8], secret: &[u8; 32]) -> Result<String, 
     let mut feeds = BTreeMap::<Option<String>, Vec<(usize, String)>>::new();
     let mut skipped = Vec::new();
     read_events(text, |line, event| {
-        let served = || Err("a hub served this event, so it is shared already".to_owned());
+        let served = || Err("this event was exported from a hub, so it is already shared".to_owned());
         let event = match event.and_then(|event| if event.is_served { served() } else { Ok(event) }) {
             Ok(event) => event,
             Err(cause) => return skipped.extend((skipped.len() <= SKIPPED_MAX).then_some((line, cause))),

@@ -26,14 +26,14 @@ pub struct Event {
     pub feed: Option<String>,
     /// The victim's country, if the event names one and its labels allow automatic routing to that country's hub.
     pub victim_country: Option<Country>,
-    /// Whether a hub served it. Publishing it again would drop its origin and markings.
+    /// Whether the event was exported from a hub. Publishing it again would drop its origin and markings.
     pub is_served: bool,
 }
 
 /// Calls `visit` with the line on which each event begins, and with the event or the reason why it is invalid.
 ///
 /// # Errors
-/// Invalid JSON, unless the text has one event per line; an invalid event that restricts the whole text.
+/// Fails for invalid JSON (unless each line is one event), or if an invalid event restricts the whole file.
 pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, String>)) -> Result<(), IntakeError> {
     let mut restricting = None;
     read_raw_events(text, |line, raw, event| {

@@ -102,14 +102,14 @@ pub struct LongArray<'a> {
 const ARRAY_BYTES_KEPT: usize = 64 << 10;
 /// A document up to this size keeps all of its first [`VALUES_KEPT`] values, so that most documents are read once.
 const DOCUMENT_BYTES_KEPT: usize = 8 << 20;
-/// About 30 MB as a tree.
+/// The number of parsed values kept in memory: about 30 MB as a tree.
 const VALUES_KEPT: usize = 1 << 18;
 /// Maximum nesting of long arrays, such as events and their attributes. Each level parses its contents once more.
 const LONG_LEVELS_MAX: u8 = 2;
 /// Up to this many keys, duplicates are found by linear search. Most objects have fewer.
 const KEYS_SCANNED: usize = 24;
 
-/// Shorter texts are single tokens. Counting them would only cause contention between threads.
+/// Minimum size of a text counted in `bytes_parsed`. Counting single tokens would only cause contention between threads.
 const COUNTED_BYTES_MIN: usize = 256;
 
 static BYTES_PARSED: AtomicU64 = AtomicU64::new(0);

@@ -217,7 +217,7 @@ impl<'r> LabelCollector<'r> {
         self.stated = self.stated.and(other);
     }
 
-    /// Holds the element, because a malformed label field could mean anything.
+    /// Holds the element for review, because a malformed label field could mean anything.
     pub(crate) fn malformed(&mut self, field: &'static str) {
         self.add(&StatedHandling::held());
         self.warn(Warning::MalformedLabels { field, place: self.place.to_owned() });

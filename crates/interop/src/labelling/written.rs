@@ -60,7 +60,7 @@ impl MarkingPart {
         match self {
             Self::Pap => "permissible actions (PAP)",
             Self::Group => "the sharing group that it is limited to",
-            Self::Releasability => "countries and hubs that it may or must not go to",
+            Self::Releasability => "the permitted and forbidden countries and hubs",
             Self::Purpose => "purpose and lawful basis",
             Self::Exercise => "that it is exercise data",
             Self::Dates => "embargo and retention limit",

@@ -30,7 +30,7 @@ impl FromStr for ListDate {
 /// Gives a date to the values of a list's event that have none.
 ///
 /// # Errors
-/// A document that is not the event of a list.
+/// Fails if the document is not a MISP event imported from a list.
 pub fn date_list(event: &[u8], seen: ListDate) -> Result<Vec<u8>, IntakeError> {
     edit(event, "Attribute", |attributes| {
         let time = to_raw_value(&seen.0.to_string())?;
@@ -46,7 +46,7 @@ pub fn date_list(event: &[u8], seen: ListDate) -> Result<Vec<u8>, IntakeError> {
 /// Marks a list's event so that all of it waits until a reviewer gives it a label.
 ///
 /// # Errors
-/// A document that is not the event of a list.
+/// Fails if the document is not a MISP event imported from a list.
 pub fn hold_list(event: &[u8]) -> Result<Vec<u8>, IntakeError> {
     edit(event, "Tag", |tags| {
         let held = to_raw_value(&serde_json::json!({ "name": HELD }))?;
@@ -69,5 +69,7 @@ fn edit(
         event.insert(key.to_owned(), to_raw_value(&members)?);
         serde_json::to_vec(&wrapper)
     });
-    edited.map_err(|error| IntakeError::new(format!("it is not the event of a list: {error}"), "import the list first"))
+    edited.map_err(|error| {
+        IntakeError::new(format!("it is not a MISP event imported from a list: {error}"), "import the list first")
+    })
 }

@@ -1,4 +1,4 @@
-//! The values that a cell or a line begins with.
+//! Parses the indicator values at the start of a table cell or line.
 
 use super::entry::{ListValue, takes_text};
 use super::hint::TypeHint;

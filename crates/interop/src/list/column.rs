@@ -37,7 +37,7 @@ pub(super) enum ColumnMeaning {
     FirstSeen,
     LastSeen,
     ValidUntil,
-    /// Not shared: it may hold anything.
+    /// The column is not shared, because its content is unknown.
     Ignore,
 }
 
@@ -157,7 +157,7 @@ impl ColumnMeaning {
 
 /// An operator's override of a column's meaning: `NAME=MEANING`, where `NAME` is the header or column number.
 ///
-/// Signs of restriction in the column still apply.
+/// Restriction hints in the column still apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnChoice {
     pub(super) name: String,
@@ -271,7 +271,7 @@ pub(super) fn columns(
     feeds::find_categories_and_dates(&mut columns, sample);
     feeds::find_networks_and_contacts(&mut columns, sample);
 
-    // `Indicator,Data,Note` has the types under `Indicator`.
+    // In a table with the header `Indicator,Data,Note`, the `Indicator` column contains types, not values.
     let mut has_type = columns.iter().any(|column| column.meaning == ColumnMeaning::Type);
     for (at, column) in columns.iter_mut().enumerate() {
         let is_type = |cell: &str| TypeHint::of_type(cell).is_some() && !cell::is_values(cell);

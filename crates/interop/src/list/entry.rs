@@ -5,7 +5,7 @@ use crate::misp::server::indicator;
 use crate::observable::{DomainName, plain_value, refanged, unwrapped};
 
 const VALUE_BYTES_MAX: usize = 8 << 10;
-/// A time of day has the shape of an ssdeep hash.
+/// Minimum length of an ssdeep hash, so that a time such as `12:30:45` is not mistaken for one.
 const SSDEEP_BYTES_MIN: usize = 20;
 /// File extensions that are not top-level domains.
 const FILE_ENDINGS: &str = "7z a3x apk appx arm arm5 arm6 arm7 ashx asp aspx au3 bak bat bin cer cfg chm class cmd conf cpl \

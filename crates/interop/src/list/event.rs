@@ -29,7 +29,7 @@ pub(super) struct ParsedRow {
     pub(super) entries: Vec<ListValue>,
     pub(super) comment: String,
     pub(super) comment_signs: RestrictionSigns,
-    /// The signs of restriction in the row's unshared text.
+    /// The restriction hints in the row's unshared text.
     pub(super) signs: RestrictionSigns,
     pub(super) distribution: Option<u8>,
     pub(super) to_ids: Option<bool>,
@@ -85,7 +85,7 @@ pub(super) struct ListEventBuilder {
     /// The first attribute to which a trailing date line can apply.
     record_start: usize,
     has_values: bool,
-    /// Whether a later sheet has begun and had no value yet.
+    /// Whether the current sheet follows another one and has had no value yet.
     is_above_sheet: bool,
     repeated: usize,
     text_bytes: usize,
@@ -96,7 +96,7 @@ pub(super) struct ListEventBuilder {
     section: ListLabels,
     /// The labels since the last value. If none follows, they are a footer.
     pending: ListLabels,
-    /// Restrictions that may be a footer, because only contact details have followed them, and the number of those details.
+    /// Restrictions followed only by contact details (so possibly a footer), and the number of those details.
     footer: (ListLabels, usize),
     /// The values since the last blank line, and the restrictions below them.
     paragraph: (Vec<usize>, ListLabels),

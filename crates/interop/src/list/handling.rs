@@ -66,7 +66,7 @@ fn limits_nothing(header: &[String], cell: &str) -> bool {
         || may_classify_threats(header) && is_threat(cell)
 }
 
-/// The signs in a line such as `Sharing: members only`; `None` if it is about something else.
+/// The restriction hints in a line such as `Sharing: members only`; `None` if it is about something else.
 pub(super) fn in_line(key: &str, value: &str) -> Option<RestrictionSigns> {
     let words = words(key);
     // Reports say under `Distribution:` how malware spreads, and quote `visibility:` from style sheets.

@@ -6,7 +6,7 @@ use crate::misp::known_type;
 
 /// Only this much of a text is examined.
 const NAME_BYTES_MAX: usize = 300;
-/// In a longer remark, "legitimate" describes something other than the value.
+/// Maximum words in a remark that can mark a value as benign. In a longer one, "legitimate" describes something else.
 const VERDICT_WORDS_MAX: usize = 12;
 
 /// The expected type of a value, inferred from its context.

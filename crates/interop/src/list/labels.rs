@@ -24,7 +24,7 @@ pub(super) struct Tag {
 
 impl From<RestrictionSigns> for ListLabels {
     fn from(signs: RestrictionSigns) -> Self {
-        // Victims are tracked per value, and the caller decides a sign's scope.
+        // Victims are tracked per value, and the caller decides a restriction hint's scope.
         Self { signs: RestrictionSigns { victim: false, is_about_document: false, ..signs }, distribution: None }
     }
 }

@@ -76,7 +76,7 @@ pub enum LineOutcome {
     Context,
     /// A value whose type is ambiguous, and which is therefore not for detection.
     Ambiguous,
-    /// Victims' values, which stay national.
+    /// Victims' values, which are not shared outside the country.
     Victim,
     /// The header of a table.
     Header,
@@ -117,7 +117,7 @@ impl ListLayout {
             let reason = match column.decided_by {
                 "content" => " (guessed from its content)",
                 "other columns" => " (guessed from the other columns)",
-                "option" => " (as you said)",
+                "option" => " (set by you)",
                 _ => "",
             };
             (format!("{} {}", column.number, column.name).trim_end().to_owned(), fate + reason)

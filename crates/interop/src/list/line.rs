@@ -13,7 +13,7 @@ use crate::signs;
 
 /// Maximum words before the value in `C2 server 203.0.113.7`.
 const BARE_PREFIX_WORDS_MAX: usize = 3;
-/// With more words after a plain name, the line is a sentence that happens to begin with it.
+/// Maximum words in a remark after a plain name. With more, the line is a sentence that happens to begin with the name.
 const REMARK_WORDS_MAX: usize = 14;
 /// Maximum words in a remark that states a value's role or type, such as `victim` or `TLS certificate`.
 pub(super) const ROLE_WORDS_MAX: usize = 4;

@@ -13,7 +13,6 @@ const REPORT_WORDS: &str = "advisories advisory analysis article articles blog b
 const PAYLOAD_WORDS: &str = "apk aspx bat bin dat dll elf exe hta js msi php ps1 sh zip";
 const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents intel ncsc research soc threatintel";
 
-/// Whether a value can be part of a signature block.
 pub(super) fn could_be_contact(entry: &ListValue) -> bool {
     let is_site = entry.is_host() && (entry.value.starts_with("www.") || has_any(&words(&entry.value), CONTACTS));
     !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))

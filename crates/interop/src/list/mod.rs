@@ -1,6 +1,6 @@
 //! Imports indicator lists from text, tables, mail and reports. A list becomes a MISP event, and is then handled like any other.
 //!
-//! Only values, their comments and their dates enter the event. The rest is scanned for signs of restriction, and not shared.
+//! Only values, their comments and their dates enter the event. The rest is scanned for restriction hints, and not shared.
 
 mod amend;
 mod category;

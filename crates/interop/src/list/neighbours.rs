@@ -3,7 +3,7 @@
 use super::entry::ListValue;
 use super::links::could_be_contact;
 
-/// Plain values that a mail can mention in passing.
+/// Maximum number of non-defanged values in a mail that are treated as passing mentions.
 const MENTIONS_MAX: usize = 3;
 
 /// The kind of text that surrounds the values.

@@ -117,7 +117,7 @@ impl DecodedFileWalker<'_, '_> {
         };
         let event = &mut self.reader.event;
         for TextFragment { place, text } in &document.metadata {
-            // What a mail, a PDF or XML hides is mostly markup, or a copy of its text.
+            // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
             let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
             match place {
                 TextLocation::Margin => event.report.text_outside_lines(margin, text),
@@ -141,7 +141,7 @@ impl DecodedFileWalker<'_, '_> {
                 TextLocation::Property(name) => {
                     (ListLabels::from(signs::in_field(name, text)).restrictions(), property)
                 }
-                // Nothing says which value a comment is about.
+                // It is unknown which value a comment refers to, so its restrictions apply to the whole list.
                 _ => (ListLabels::from(signs::in_cell(text)).restrictions(), other),
             };
             if is_prose {

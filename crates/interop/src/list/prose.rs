@@ -113,7 +113,7 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
 
 /// Whether a phrase is a harmless heading: all words are known ("C2 domains"), apart from a short name ("Emotet C2 domains").
 fn is_heading(phrase: &str, has_topic: bool) -> bool {
-    // Strip words such as "secret" only if they were recognised as a sign of restriction.
+    // Strip words such as "secret" only if they were recognised as a restriction hint.
     let has_sign = !signs::in_cell(phrase).is_empty();
     let has_other_script = phrase.chars().any(|c| c > '\u{52f}' && c.is_alphabetic() || c == '\u{fffd}');
     let text = if has_sign { signs::without_signs(phrase) } else { phrase.to_owned() };

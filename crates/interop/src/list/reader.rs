@@ -24,7 +24,7 @@ use crate::signs::{self, RestrictionSigns};
 pub(super) const LINES_MAX: usize = 2_000_000;
 /// Maximum tables per list. Inferring a table's columns costs as much as reading a few hundred rows.
 const TABLES_MAX: usize = 10_000;
-/// A line with more words is a sentence.
+/// Maximum words in a phrase. A longer line is treated as a sentence.
 const PHRASE_WORDS_MAX: usize = 6;
 
 #[derive(Default)]
@@ -64,7 +64,7 @@ struct LineCursor<'t> {
     number: usize,
     line: &'t str,
     lines: &'t [&'t str],
-    /// The signs that the line has in the context of the whole text.
+    /// The restriction hints that the line has in the context of the whole text.
     signs: RestrictionSigns,
 }
 

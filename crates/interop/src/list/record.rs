@@ -74,7 +74,7 @@ impl Separator {
     /// Parses the row at the start of `lines`. `number` is its line number, and `width` the table's column count.
     ///
     /// # Errors
-    /// A quotation mark that makes other rows part of a cell.
+    /// Fails if a stray quotation mark would pull other rows into a cell.
     pub(super) fn record(self, lines: &[&str], number: usize, width: usize) -> Result<Record, IntakeError> {
         let stray = |fault: &str| {
             IntakeError::new(format!("invalid CSV: the quotation mark in line {number} {fault}"), "close or remove it")

@@ -68,7 +68,6 @@ impl ListReport {
         self.sheets.push(short(name));
     }
 
-    /// The line with this number in the current sheet.
     pub(super) fn at(&self, number: usize) -> LineLocation {
         LineLocation { sheet: self.sheets.len().checked_sub(1), number }
     }

@@ -33,7 +33,7 @@ pub struct Row {
 /// Reads CSV as spreadsheets save it, in UTF-8, UTF-16 or a detected code page, or the first sheet of an Excel or OpenDocument file.
 ///
 /// # Errors
-/// A file beyond the limits or in another encoding, a stray quotation mark, and a row that is wider than the header.
+/// Fails for an oversized file, an unsupported encoding, a stray quotation mark, or a row wider than the header.
 pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> bool) -> Result<TableRows, IntakeError> {
     let text = text_of(file, bytes_max)?;
     let lines: Vec<&str> = text.split('\n').take(LINES_MAX + 1).collect();

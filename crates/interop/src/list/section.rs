@@ -6,7 +6,7 @@ use super::line::{ROLE_WORDS_MAX, is_comment, without_bullet};
 use super::prose::key_and_value;
 use crate::signs;
 
-/// Words of a heading that has neither markup nor a colon.
+/// Maximum words in a heading that has neither markup nor a colon.
 const TITLE_WORDS_MAX: usize = 8;
 /// A sentence with one of these announces the link below it.
 const REPORT_WORDS: &str = "analysis article available blog blogpost details paper post report whitepaper";

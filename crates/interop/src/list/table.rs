@@ -65,7 +65,7 @@ fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec
         .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
 }
 
-/// The signs of restriction in cells that may be one sentence, split at its commas.
+/// The restriction hints in cells that may be one sentence, split at its commas.
 fn in_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
     cells.fold(RestrictionSigns::default(), |all, cell| {
         let suspected = signs::in_list_cell(cell).suspected;
@@ -137,7 +137,7 @@ impl Header {
         self.cells.iter().filter(move |cell| is_prose(cell) && !prose::is_understood(cell, ""))
     }
 
-    /// Signs of restriction for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
+    /// Restriction hints for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
     pub(super) fn signs(&self) -> RestrictionSigns {
         let is_field = |cell: &&String| {
             matches!(ColumnMeaning::of(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
@@ -238,7 +238,7 @@ impl Table {
                 let is_level = level.is_some() && signs.tlp.is_none() || is_unlimited || cell.parse::<f64>().is_ok();
                 signs = if is_level { RestrictionSigns::default() } else { signs };
             }
-            // `Amber (Austria only)` has more than the label says.
+            // A cell such as `Amber (Austria only)` restricts more than its TLP level does, so a person must read it.
             if is_label(at) && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell) {
                 row.unread.push(cell.clone());
             }

@@ -39,12 +39,15 @@ impl MatchMessage {
         check_media_type(view, MATCH_MEDIA_TYPE)?;
         let share = view.share();
         let units = view.units();
-        let unit = units.first().filter(|_| units.len() == 1).ok_or(RebuildError::Match("it is not one unit"))?;
+        let unit = units
+            .first()
+            .filter(|_| units.len() == 1)
+            .ok_or(RebuildError::Match("it must consist of exactly one unit"))?;
         let message = read(&unit).map_err(RebuildError::Match)?;
         // The tree has twice the leaves of the unit's region, because the system leaves are padded to the same size.
         let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
         if (share.uuid, share.version, share.padded_count) != (message.id, ObjectVersion(1), leaves) {
-            return Err(RebuildError::Match("its share states another UUID, version or size"));
+            return Err(RebuildError::Match("its log entry states a different UUID, version or size"));
         }
         if !message.marking().is_ok_and(|marking| marking == share.marking && marking == unit.marking) {
             return Err(RebuildError::Match("its marking does not match its kind and time"));

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{HandlingRules, Marking, MarkingError, Tlp};
 use data_encoding::HEXLOWER;
 
-/// The marking purpose that allows a hub to include its own values in its offer.
+/// The purpose that a marking must state before a hub offers the marked values for private matching.
 pub const MATCHABLE_PURPOSE: &str = "private-matching";
 /// Seconds after which every holder destroys a message.
 pub const LIFETIME_S: u64 = 2 * 86_400;
@@ -37,7 +37,7 @@ pub struct MatchMessage {
 /// The four kinds of message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MatchBody {
-    /// The tags of a hub's values, computed with a key that only that hub knows.
+    /// Keyed hashes (tags) of a hub's values, against which other hubs can match. Only that hub knows the key.
     Offer {
         /// The default daily quota of elements for each querying hub.
         per_day: u64,
@@ -182,7 +182,7 @@ impl MatchMessage {
             MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }
                 if !answer_ids(query).contains(&self.id) =>
             {
-                Some("`id` does not begin like `query`")
+                Some("`id` must start with the same bytes as `query`")
             }
             _ => None,
         }

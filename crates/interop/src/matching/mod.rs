@@ -1,4 +1,4 @@
-//! The messages of private matching (`protocol-spec/19-matching.md`): offers, queries, answers and refusals.
+//! Messages of private matching, by which hubs compare values without revealing them (`protocol-spec/19-matching.md`).
 //!
 //! A message is one unit. Its marking names its kind as a purpose, and each group element is one attribute, so an auditor reads kind
 //! and size class from the share alone.

@@ -65,7 +65,7 @@ fn an_invalid_document_is_refused_with_its_cause() {
         (text(query(16)).replace("\"query\"", "\"hint\""), "`kind`"),
         (text(offer((0..3_072).collect())), "power of two"),
         (text(offer((0..1_024).rev().collect())), "not sorted"),
-        (text(foreign), "begin like"),
+        (text(foreign), "same bytes"),
         ("[1]".to_owned(), "nested"),
     ] {
         let error = MatchFormat.parse(document.as_bytes()).unwrap_err().to_string();

@@ -102,7 +102,7 @@ fn is_never_synchronised(element: &Value<'_>, model: MispModel) -> bool {
     let is_local = |element: &Value<'_>| is_true(element.get("local")) || is_true(element.get("local_only"));
     match model {
         MispModel::Local => true,
-        // The older form has the tag inside its link to the element, with flags on both.
+        // Older MISP versions nest the tag in a link record; check the flags on both.
         MispModel::Tag => [Some(element), element.get("Tag")]
             .into_iter()
             .flatten()

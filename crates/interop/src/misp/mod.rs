@@ -257,7 +257,7 @@ fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
 /// The text of each event in a document, by its [`CtiObject::native_digest`].
 ///
 /// # Errors
-/// A document that holds anything but events.
+/// Fails if the document contains anything other than events.
 pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
     let mut texts = BTreeMap::new();
     each_event(&json::parse_large(native)?, &mut |event| {

@@ -121,7 +121,7 @@ impl MispModel {
             Self::Attribute => &[
                 "type", "category", "value", "to_ids", "comment", "event_id", "object_id", "object_relation", "first_seen",
                 "last_seen", "disable_correlation", "data", "encrypt", "malware_filename", "value1", "value2", "event_uuid",
-                // Not MISP's own: it has no field for the end of validity, and ignores this one.
+                // An extension: MISP has no expiry field, and ignores this one.
                 "valid_until",
             ],
             Self::Object => &[

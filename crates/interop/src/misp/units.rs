@@ -62,7 +62,7 @@ const CONTAINER: usize = 0;
 struct CurrentElement<'e> {
     value: &'e Value<'e>,
     model: MispModel,
-    /// It is part of another element, such as an organisation or the copy in a reference.
+    /// Whether this record is embedded in another element, as an organisation or a reference's target is.
     is_part: bool,
     unit: usize,
     labels: &'e StatedHandling,

@@ -23,7 +23,7 @@ fn in_words(text: &str) -> impl Iterator<Item = Observable> {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control() || ",;<>\"`|“”‘’".contains(c));
     let words = words.flat_map(|word| word.split("](")).map(trimmed).filter(|word| may_be_indicator(word));
     let found = words.map(Observable::read).filter(|found| match found {
-        // Abbreviations such as "e.g".
+        // Reject one-letter top-level domains, so that abbreviations such as "e.g" do not count.
         Observable::Domain(name) => name.as_str().rsplit('.').next().is_some_and(|top| top.len() > 1),
         other => !matches!(other, Observable::Text(_)),
     });

@@ -55,7 +55,7 @@ pub fn is_file_extension(word: &str) -> bool {
 struct Tokens<'t> {
     text: &'t str,
     at: usize,
-    /// The text is the result of decoding, and is only split.
+    /// Whether the text is already decoded, and so only needs splitting.
     is_decoded: bool,
     pending: std::vec::IntoIter<Token>,
 }

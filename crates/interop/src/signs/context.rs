@@ -1,11 +1,11 @@
-//! The text around a term. Every method reads a bounded number of bytes.
+//! The text around a keyword such as "confidential". Every method reads a bounded number of bytes.
 
 use std::ops::Range;
 
 use super::vocabulary::{ContextWord, is};
 use super::words::{has_identifier, is_letter, slice, words};
 
-/// Bytes that are read on each side.
+/// Bytes of context read on each side of a keyword.
 const REACH: usize = 160;
 /// Maximum linking words between a subject and the term.
 const LINKS_MAX: usize = 5;
@@ -16,7 +16,7 @@ pub(super) enum StatementSubject {
     Document,
 }
 
-/// A term in its line.
+/// A keyword such as "confidential", with the text before and after it on its line.
 #[derive(Clone, Copy)]
 pub(super) struct TermContext<'t> {
     pub(super) before: &'t str,

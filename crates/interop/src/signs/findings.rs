@@ -1,4 +1,4 @@
-//! Finds the signs of restriction in a unit, and the element to which each applies.
+//! Finds the restriction hints in a unit, and the element to which each applies.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -33,7 +33,7 @@ pub(super) struct SignFinding {
     pub(super) signs: RestrictionSigns,
     /// Whether the field is only a label, and so needs no review.
     pub(super) is_label: bool,
-    /// The path of the element to which the signs apply; empty for the whole object.
+    /// The path of the element to which the restriction hints apply; empty for the whole object.
     pub(super) element: Vec<PathStep>,
     /// The field's index in its unit.
     pub(super) field: usize,
@@ -43,7 +43,7 @@ pub(super) struct SignFinding {
 #[derive(Clone, Copy, Default)]
 struct KeyClassification {
     kind: Option<FieldKind>,
-    /// Signs in the key itself, as in `x_tlp_red`.
+    /// Restriction hints in the key itself, as in `x_tlp_red`.
     signs: RestrictionSigns,
     /// Whether the parent key determines the meaning, as in `tlp.label`.
     is_filler: bool,
@@ -177,7 +177,7 @@ impl<'f> SignReader<'f> {
         {
             signs = self.attachments.text(&file).map_or(RestrictionSigns::suspecting(Tlp::Red), |text| in_text(&text));
         }
-        // Attackers, too, call their files and mails confidential.
+        // "Confidential" in an attacker's file name or mail is part of the lure, not a restriction.
         let is_file = || self.schema.value_type(unit).is_some_and(|it| it.kind == ValueKind::FileName);
         if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
             signs = RestrictionSigns { suspected: None, victim: false, ..signs };
@@ -192,7 +192,7 @@ impl<'f> SignReader<'f> {
     }
 }
 
-/// Removes the signs that `marking` already covers.
+/// Removes the restriction hints that `marking` already covers.
 fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
     let known = Some(if marking.tlp_is_default { Tlp::Clear } else { marking.tlp });
     let tlp = signs.tlp.filter(|_| signs.tlp > known);
@@ -208,7 +208,7 @@ fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
     }
 }
 
-/// The signs in a value that is named by a sibling field: `{ "name": "TLP", "value": "RED" }`.
+/// The restriction hints in a value that is named by a sibling field: `{ "name": "TLP", "value": "RED" }`.
 fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
     if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
         return RestrictionSigns::default();

@@ -1,4 +1,4 @@
-//! Signs of restriction in any text or field, in the 24 official languages of the EU (`docs/reference/labels.md`).
+//! Finds restriction hints ("signs") in any text or field, in the EU's 24 official languages (`docs/reference/labels.md`).
 //!
 //! A sign is a label, a request not to share, a classification mark or the naming of a victim. Text that explains TLP, and
 //! ordinary uses of the same words, are not signs. The cost is linear in the text: each word is looked up once, and only a
@@ -32,7 +32,7 @@ use crate::labelling::Label;
 
 pub use self::{RestrictionSigns as Signs, SignVerdict as Verdict}; // former names
 
-/// The signs of restriction found in a text or field.
+/// The restriction hints found in a text or field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestrictionSigns {
     /// A TLP label that stands alone or fills a TLP field. It may label an element that has no label.
@@ -53,7 +53,7 @@ pub struct RestrictionSigns {
 }
 
 impl RestrictionSigns {
-    /// Whether there is no sign.
+    /// Whether there is no restriction hint.
     pub fn is_empty(self) -> bool {
         self == Self::default()
     }
@@ -77,14 +77,14 @@ impl RestrictionSigns {
         self.suspected > known.max(self.tlp).max(Some(Tlp::Clear))
     }
 
-    /// The clear signs as labels.
+    /// The clear restriction hints as labels.
     pub(crate) fn labels(self) -> Vec<Label<'static>> {
         let floor = self.tlp.filter(|_| self.tlp > self.label).map(Label::AtLeast);
         let chatham_house = self.chatham_house.then_some(Label::ChathamHouse);
         [self.label.map(Label::Tlp), floor, self.pap.map(Label::Pap), chatham_house].into_iter().flatten().collect()
     }
 
-    /// The clear signs as labels that only restrict.
+    /// The clear restriction hints as labels that only restrict.
     pub(crate) fn restrictions(self) -> Vec<Label<'static>> {
         Self { label: None, pap: self.pap.filter(|pap| *pap >= Pap::Amber), ..self }.labels()
     }

@@ -51,7 +51,7 @@ pub fn names_victim(name: &str) -> bool {
     let mut others = words(&spaced).filter(|word| !is_subject(word)).peekable();
     match others.peek().copied() {
         None => false,
-        // Danish and Swedish for a victim, but more often English.
+        // "Offer" means victim in Danish and Swedish, but is more often the English word.
         Some(word) if word.eq_ignore_ascii_case("offer") => others.count() == 1,
         Some(word) if is_victim(word) => true,
         // A key such as `x_acme_victim`.
@@ -78,7 +78,7 @@ fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
     colour_at(value, &word)
 }
 
-/// The signs in a folded value, given the kind of its field.
+/// The restriction hints in a folded value, given the kind of its field.
 pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
     let is_empty = words(value).all(|word| is(word, ContextWord::Nothing));
     // "Amber (members only)" is a colour, and "Red Hat" is not.
@@ -103,7 +103,7 @@ pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
     }
 }
 
-/// The signs in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
+/// The restriction hints in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
 pub(super) fn of_flag(name: &str, value: &str) -> RestrictionSigns {
     let value = value.trim_matches(|c| !is_letter(c));
     let is_set = is(value, ContextWord::Yes);
@@ -139,7 +139,7 @@ fn spaced(name: &str) -> Option<String> {
         for (at, c) in word.char_indices() {
             let begins_word = match (at.checked_sub(1).and_then(|before| bytes.get(before)), bytes.get(at + 1..)) {
                 (Some(b'a'..=b'z'), _) => true,
-                // Not the plural `IPs`, or `IPv4`.
+                // Require two lower-case letters, so that `IPs` and `IPv4` are not split.
                 (Some(b'A'..=b'Z'), Some([b'a'..=b'z', b'a'..=b'z', ..])) => true,
                 _ => false,
             };

@@ -1,4 +1,4 @@
-//! Applies signs of restriction to a parsed object (`protocol-spec/06-policy.md`, section 10): they tighten markings, and fields
+//! Applies restriction hints to a parsed object (`protocol-spec/06-policy.md`, section 10): they tighten markings, and fields
 //! without a role are not shared. Only the origin runs this; recipients and auditors see the resulting markings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,17 +16,17 @@ use crate::json::keys;
 use crate::labelling::{no_limits, printable};
 pub use crate::warning::Fingerprint;
 
-/// Maximum number of individual warnings about signs and withheld fields.
+/// Maximum number of individual warnings about restriction hints and withheld fields.
 const WARNINGS_MAX: usize = 20;
 /// The type name of units that hold fields split off by this pass.
 pub(crate) const FIELD: &str = "field";
 
-/// A reviewer's decision about the signs of restriction in a field.
+/// A reviewer's decision about the restriction hints in a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignVerdict {
-    /// The signs mean this label. Any clearly stated level and any named victim still apply.
+    /// The restriction hints mean this label. Any clearly stated level and any named victim still apply.
     Label(Tlp),
-    /// The signs do not restrict anything.
+    /// The restriction hints do not restrict anything.
     FalseAlarm,
 }
 
@@ -64,10 +64,10 @@ fn unidentified(element: &[PathStep]) -> Option<&[PathStep]> {
     element.get(..=start + member)
 }
 
-/// Applies the signs of restriction in an object, and adds warnings about them. It never relaxes a marking.
+/// Applies the restriction hints in an object, and adds warnings about them. It never relaxes a marking.
 ///
 /// # Errors
-/// A marking beyond its limits.
+/// Fails if a merged marking exceeds its size limits.
 pub fn restrict(
     format: &dyn Format,
     parsed: &mut ParsedObject,
@@ -76,7 +76,7 @@ pub fn restrict(
     let schema = format.schema();
     let mut reader = SignReader::new(format);
     let mut pass = RestrictionPass::new(verdicts);
-    // A notification is about victims, and has its own limits.
+    // A victim notification is expected to name victims, and its recipients are already limited.
     let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
     for (number, unit) in parsed.object.units.iter().enumerate() {
         let (findings, victims) = reader.read(&unit);
@@ -266,7 +266,7 @@ impl<'v> RestrictionPass<'v> {
     }
 }
 
-/// Describes the signs without quoting the text, which may be restricted.
+/// Describes the restriction hints without quoting the text, which may be restricted.
 fn describe(signs: RestrictionSigns) -> String {
     match (signs.tlp, signs.pap) {
         _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),

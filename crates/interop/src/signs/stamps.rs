@@ -1,4 +1,4 @@
-//! Signs without a label: "do not share", "confidential", `(RED)` and "Victim: ...".
+//! Restriction hints without a label: "do not share", "confidential", `(RED)` and "Victim: ...".
 
 use cresset_protocol::object::marking::Tlp;
 
@@ -8,7 +8,7 @@ use super::names::names_victim;
 use super::vocabulary::{ContextWord, SignTerm, is};
 use super::words::{has_identifier, is_in_capitals, is_letter, words};
 
-/// Words after a request that may say whom it is about.
+/// Maximum words after a request such as "do not share" that are searched for its audience.
 const AUDIENCE_WORDS_MAX: usize = 5;
 
 /// Reads a request ("do not share") or stamp ("confidential"). `is_whole` means that the text has nothing else.

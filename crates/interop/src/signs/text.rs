@@ -1,4 +1,4 @@
-//! Scans a text, cell or field for signs of restriction.
+//! Scans a text, cell or field for restriction hints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,9 +13,9 @@ use super::vocabulary::{SignTerm, colour_at, is, is_any, term_at};
 use super::words::{fold, has_identifier, is_in_capitals, is_letter, next_word, slice};
 use super::{RestrictionSigns, quotation, stamps};
 
-/// Bytes after a label that its entry in a legend may take.
+/// Maximum length of the explanation after a label in a TLP legend.
 const ENTRY_BYTES_MAX: usize = 700;
-/// Maximum signs deferred as part of a possible TLP legend. Further ones are reported at once.
+/// Maximum restriction hints deferred as part of a possible TLP legend. Further ones are reported at once.
 const LEGEND_SIGNS_MAX: usize = 4096;
 /// Bytes of the line below a heading that are read with it.
 const BELOW_BYTES_MAX: usize = 120;
@@ -28,7 +28,7 @@ struct ScanOptions {
     is_in_list: bool,
 }
 
-/// The signs in a text of any length.
+/// The restriction hints in a text of any length.
 pub fn in_text(text: &str) -> RestrictionSigns {
     let mut all = RestrictionSigns::default();
     scan(&fold(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
@@ -51,7 +51,7 @@ fn lines_with_signs(text: &str, setting: ScanOptions) -> BTreeMap<usize, Restric
     let mut position = 0;
     let mut line = 0;
     scan(&text, setting, &mut |at, signs| {
-        // Deferred legend signs are reported last, so restart the line count.
+        // Hints deferred as a possible TLP legend are reported last, so restart the line count.
         if at < position {
             (position, line) = (0, 0);
         }
@@ -61,7 +61,7 @@ fn lines_with_signs(text: &str, setting: ScanOptions) -> BTreeMap<usize, Restric
     lines
 }
 
-/// The signs in a cell of a table or a line of a list, where a colour restricts by itself: `ROT`, `host.example (red)`.
+/// The restriction hints in a cell of a table or a line of a list, where a colour restricts by itself: `ROT`, `host.example (red)`.
 pub fn in_cell(text: &str) -> RestrictionSigns {
     cell_signs(text, false)
 }
@@ -78,7 +78,7 @@ fn cell_signs(text: &str, is_in_list: bool) -> RestrictionSigns {
     all
 }
 
-/// The signs in a field, by its name and its value.
+/// The restriction hints in a field, by its name and its value.
 pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
     let by_name = field_kind(name).map(|kind| of_value(kind, &fold(value))).unwrap_or_default();
     by_name.and(of_flag(name, value)).and(in_text(value))
@@ -105,7 +105,7 @@ pub(crate) fn without_signs(text: &str) -> String {
     let mut others = Vec::new();
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
-        // Words such as "internal" are signs only by themselves.
+        // Words such as "internal" are restriction hints only by themselves.
         let term = term_at(&text, &word).filter(|(term, _)| !matches!(term, SignTerm::WeakStamp(_) | SignTerm::Victim));
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
@@ -115,12 +115,12 @@ pub(crate) fn without_signs(text: &str) -> String {
     others.join(" ")
 }
 
-/// Deferred signs. They are discarded if the text turns out to be a legend that explains the TLP colours.
+/// Deferred restriction hints. They are discarded if the text turns out to be a legend that explains the TLP colours.
 #[derive(Default)]
 struct Legend {
-    /// Each sign with its offset and, if it starts a legend entry, the colour defined.
+    /// Each restriction hint with its offset and, if it starts a legend entry, the colour defined.
     signs: Vec<(usize, RestrictionSigns, Option<Tlp>)>,
-    /// Where the last entry ends at the latest.
+    /// The offset by which the last legend entry must end.
     until: usize,
 }
 
@@ -142,7 +142,7 @@ impl Legend {
     }
 }
 
-/// Reports each sign in a folded text with its position.
+/// Reports each restriction hint in a folded text with its position.
 fn scan(text: &str, setting: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
     let mut legend = Legend::default();
     let mut at = 0;

@@ -1,4 +1,4 @@
-//! The words that signs are made of. Case and accents do not matter.
+//! The words that restriction hints are made of. Case and accents do not matter.
 //!
 //! Lists start with English, followed by the other EU languages ordered by code. A word shared by several appears once.
 
@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::words::{fold, next_word, slice, words};
 
-/// A word or phrase that can begin a sign.
+/// A word or phrase that can begin a restriction hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SignTerm {
     Tlp,
@@ -132,25 +132,25 @@ pub(super) enum ContextWord {
     /// Refers to the current text: "this", "following".
     This,
     Document,
-    /// Something smaller than a document.
+    /// Names a part of a document: "section", "rule".
     Part,
-    /// Joins a subject to what is said about it.
+    /// Links a subject to its label: "is", "marked".
     Link,
-    /// Directly before a label: it does not apply.
+    /// Negates the label that directly follows: "not".
     Denial,
-    /// Anywhere before a label in its clause: the sentence is about labels.
+    /// Shows that a later label in the clause is only being discussed: "explains", "if".
     Discussion,
-    /// Directly after a label: it is being explained.
+    /// Shows that the preceding label is being defined: "means".
     Means,
     Modal,
     /// Typical of the definition of a label.
     Definition,
     Conjunction,
-    /// May precede a stamp or request.
+    /// May precede "confidential" or "do not share": "strictly", "please".
     Lead,
-    /// May follow a stamp or request.
+    /// May follow "confidential" or "do not share": "outside", "further".
     Continuation,
-    /// After a request: it forbids only what TLP:GREEN forbids.
+    /// Weakens a preceding "do not share" to TLP:GREEN: "publicly".
     Public,
     /// Names a victim if only `Subject` words accompany it: "affected".
     Target,
@@ -168,7 +168,7 @@ pub(super) enum ContextWord {
     Fake,
     /// A carrier of text: "page", "mail".
     Medium,
-    /// The text of a `Medium`.
+    /// Names the text of a page or mail: "title", "banner".
     Wording,
     MailSubject,
     Says,

@@ -75,7 +75,6 @@ pub(super) fn words(text: &str) -> impl DoubleEndedIterator<Item = &str> {
     text.split(|c| !is_letter(c)).filter(|word| !word.is_empty())
 }
 
-/// A part of a text; empty if the range is outside it.
 pub(super) fn slice(text: &str, range: Range<usize>) -> &str {
     text.get(range).unwrap_or_default()
 }

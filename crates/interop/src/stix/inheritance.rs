@@ -36,13 +36,13 @@ pub(super) struct InheritanceNode<'n> {
 pub(super) struct InheritanceResult {
     /// The markings of its containers.
     pub(super) inherited: Option<Rc<StatedHandling>>,
-    /// The restriction of the objects that name it.
+    /// The minimum TLP inherited from the objects that refer to this one.
     pub(super) floor: Option<Tlp>,
     /// The overall restriction, including those of the objects that it depends on.
     pub(super) restriction: Option<Tlp>,
 }
 
-/// All current versions of an id, or a replaced one.
+/// A node of the inheritance graph: all current versions of a STIX id, or one superseded version.
 #[derive(Clone, Default)]
 struct Vertex {
     stated: Rc<StatedHandling>,
@@ -54,7 +54,7 @@ struct Vertex {
     restriction: Option<Tlp>,
     imposed: Option<Tlp>,
     outgoing: Vec<usize>,
-    /// The vertices that are as strict as this one.
+    /// The vertices that must be at least as strict as this one.
     dependents: Vec<usize>,
 }
 

@@ -124,7 +124,7 @@ pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Correcte
     Ok(CorrectedDocument { native, at_the_source })
 }
 
-/// Analyses which objects need a label. Ignores missing definitions, which are either stored or hold their users later.
+/// Finds the objects that need a label. Missing marking definitions are ignored here, and handled during parsing.
 fn survey<'a>(document: &StixDocument<'_, 'a>, header: &DocumentHeader) -> Result<MarkingAnalysis<'a>, ParseError> {
     let answers = header.answers.clone();
     let outside = OutsideObjects { answers, ignores_missing: true, ..OutsideObjects::of_header(document) };

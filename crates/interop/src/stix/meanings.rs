@@ -137,9 +137,9 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut La
     true
 }
 
-/// Reads a statement as a label, or as terms of use that may contain signs of restriction.
+/// Reads a statement as a label, or as terms of use that may contain restriction hints.
 fn read_statement(text: &str, reading: &mut LabelCollector<'_>) {
-    /// Even a mistyped label has fewer words than this.
+    /// Minimum words for a statement to count as a sentence rather than a mistyped label.
     const SENTENCE_WORDS_MIN: usize = 4;
     let signs = signs::in_text(text);
     let is_sentence = text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some();

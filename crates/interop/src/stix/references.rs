@@ -27,7 +27,7 @@ pub(super) type IdSuffix = ([u8; 3], ObjectUuid);
 /// Restricts each unit by the objects that it names, each part of an object by that object, and each translation by what it translates.
 ///
 /// # Errors
-/// Markings that grow beyond their limits, or too many distinct ones.
+/// Fails if a merged marking exceeds its size limits, or if there are too many distinct markings.
 pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     let distinct = BTreeSet::from_iter(units.markings());
     if distinct.len() <= 1 {

@@ -121,7 +121,7 @@ pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> Fie
         "first_seen" | "first_observed" | "start_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
         "last_seen" | "last_observed" | "stop_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
         "payload_bin" => FieldRoles::PLAIN | FieldRoles::ATTACHMENT,
-        // Their values are units of their own.
+        // The indicator values in these properties are extracted into separate units.
         "pattern" | "value" | "objects" => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
         "account_login" | "user_id" | "display_name" | "credential" | "path" | "command_line" => {
             FieldRoles::PLAIN | FieldRoles::PROSE | FieldRoles::NAME

@@ -29,7 +29,7 @@ pub(super) fn parse(text: &str) -> Option<Selector> {
     text.split('.').take(STEPS_MAX + 1).map(step).collect::<Option<Selector>>().filter(|steps| steps.len() <= STEPS_MAX)
 }
 
-/// No document is nested deeper.
+/// Maximum steps in a selector: the nesting limit of documents.
 const STEPS_MAX: usize = cresset_protocol::limits::NESTING_DEPTH_MAX;
 
 pub(super) fn text(selector: &[Step]) -> String {

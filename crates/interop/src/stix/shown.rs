@@ -47,7 +47,7 @@ pub(crate) fn each_object(
             // Earlier releases accepted patterns of any size, so pass them through unparsed.
             (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
             (Err(_), Some(type_name)) => *invalid.entry(crate::labelling::printable(&type_name)).or_default() += 1,
-            // A creator who must not be named leaves no trace.
+            // Report no loss for a withheld creator, since that would reveal its existence.
             (Err(_), None) => {}
         }
         Ok(())

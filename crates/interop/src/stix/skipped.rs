@@ -138,7 +138,7 @@ fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<Option<usiz
     Some(survey.outside().iter().zip(&outside.objects).position(could_restrict))
 }
 
-/// The signs of restriction in all strings of a value. The regular scan does not see skipped objects.
+/// The restriction hints in all strings of a value. The regular scan does not see skipped objects.
 fn signs_in(key: &str, value: &Value<'_>) -> RestrictionSigns {
     let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
     let members = value.members().map(|member| signs_in(key, &member));

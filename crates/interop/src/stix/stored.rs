@@ -24,7 +24,7 @@ pub struct StoredObject {
     pub json: String,
     /// The minimum marking, regardless of the text. For a default marking, only the identifier role applies.
     pub floor: Option<Marking>,
-    /// Whether its TLP is the publisher's label, which a restricted object that names it overrides.
+    /// Whether the TLP was added by the publisher. If so, a restricted object that refers to this one overrides it.
     pub has_publisher_label: bool,
     /// Whether its owner differs from the document's, in which case it can only restrict.
     pub is_foreign: bool,

@@ -178,7 +178,7 @@ impl<'a> MarkingAnalysis<'a> {
             let around = if object.is_skipped { &around } else { &nothing };
             reader.add(&object.value, around, object.has_publisher_label, object.is_foreign, object.floor)?;
         }
-        // The cause of a hold may be in an object outside the document.
+        // Keep these warnings, because an object outside the document may be why it is held for review.
         warnings.extend(reader.warnings.into_iter().filter(|it| matches!(it, Warning::MissingDefinition { .. })));
         let mut by_id = HashMap::<_, Vec<_>>::new();
         (0..).zip(&reader.objects).for_each(|(at, facts)| by_id.entry(facts.id.clone()).or_default().push(at));

@@ -186,7 +186,6 @@ fn hash_type(type_name: &str, algorithm: &str) -> Option<&'static str> {
     }
 }
 
-/// An address or a network.
 fn is_address(value: &str) -> bool {
     value.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_ok())
 }

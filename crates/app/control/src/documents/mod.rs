@@ -361,7 +361,7 @@ mod tests {
         };
         let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
         assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
-        assert!(check("yara").err().unwrap().to_string().contains("only a signed file"));
+        assert!(check("yara").err().unwrap().to_string().contains("shared unchanged"));
     }
 
     #[test]

@@ -198,7 +198,7 @@ mod tests {
     fn a_label_that_only_looks_right_is_explained() {
         let text = shown(serde_json::json!({ "source.ip": "192.0.2.1", "tlp": "gr\u{1b}een" }));
         assert!(text.starts_with("IntelMQ event: TLP:RED, held for review: text that resembles a label"), "{text}");
-        assert!(text.contains("  !  label `gr\\u{1b}een` of event is not written"), "{text}");
+        assert!(text.contains("  !  label `gr\\u{1b}een` of event has a non-standard"), "{text}");
     }
 
     #[test]

@@ -96,13 +96,13 @@ pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut Validatio
         if let Some(stated) = object.get(&format!("{kind}Score"))
             && !stated.number().is_some_and(|stated| (stated - score).abs() < 0.001)
         {
-            report.add("6.1.9", &stated, format!("the vector gives {score:.1}"));
+            report.add("6.1.9", &stated, format!("differs from the score {score:.1} computed from the CVSS vector"));
         }
         let severity = v3::Score::new(score).severity().as_str().to_uppercase();
         if let Some(stated) =
             object.get(&format!("{kind}Severity")).filter(|it| key != "cvss_v2" && it.text() != severity)
         {
-            report.add("6.1.9", &stated, format!("the vector gives {severity}"));
+            report.add("6.1.9", &stated, format!("differs from the severity {severity} computed from the CVSS vector"));
         }
     }
     for (property, metric, values) in base.iter().chain(others).chain(REQUIREMENTS) {

@@ -57,9 +57,9 @@ fn check_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &m
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');
     let is_clear = document.is("distribution/tlp/label", "CLEAR");
-    report.require(is_clear || !is_public, "6.1.38", group, "the Max UUID needs the label CLEAR");
+    report.require(is_clear || !is_public, "6.1.38", group, "the public sharing group (Max UUID) requires TLP:CLEAR");
     let fits_clear = is_public || is_nobody && document.is("tracking/status", "draft");
-    report.require(!is_clear || fits_clear, "6.1.39", group, "the label CLEAR needs the Max UUID");
+    report.require(!is_clear || fits_clear, "6.1.39", group, "TLP:CLEAR requires the public sharing group (Max UUID)");
     for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
         match (applies, group.is("name", name)) {
             (false, true) => report.add("6.1.40", group, format!("the name `{name}` is reserved")),

@@ -46,7 +46,7 @@ fn demand(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut 
 }
 
 fn forbid(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
-    node.get(path).iter().for_each(|found| report.add(test, found, "this profile does not allow it"));
+    node.get(path).iter().for_each(|found| report.add(test, found, "is not allowed in this CSAF profile"));
 }
 
 fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {

@@ -17,7 +17,7 @@ const UNITS_MAX: usize = 8;
 const DIFFERENCES_MAX: usize = 512;
 /// Longer than the name of any glyph or encoding.
 const NAME_BYTES_MAX: usize = 64;
-/// For the standard fonts, which need not state their widths.
+/// The default glyph width, for standard fonts, which need not declare their widths.
 const USUAL_WIDTH: f32 = 0.5;
 
 /// Values for ranges of codes, by the first code.

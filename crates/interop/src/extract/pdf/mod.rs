@@ -14,7 +14,7 @@ use super::xml::{self, CellHandling, SharedStrings};
 use super::{ExtractionError, Result, TextCollector, TextLocation, decode_text, find};
 use objects::PdfObjects;
 
-/// Readers look this far for the header.
+/// PDF readers search this many leading bytes for the file header.
 const HEADER_BYTES_MAX: usize = 1024;
 
 pub(crate) fn is_pdf(file: &[u8]) -> bool {
@@ -53,14 +53,14 @@ fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &
             sink.spend(bytes.len() + key.len())?;
             let text = decode_text_string(object).unwrap_or_default();
             return match key {
-                // Identifiers, signatures and colour tables.
+                // Skip binary strings, such as identifiers, signatures and colour tables.
                 _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
                 b"Contents" | b"RC" => sink.push(TextLocation::Comment, &text),
                 _ => sink.push(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
             };
         }
     };
-    // Dynamic forms, and attachments whose streams have no type.
+    // Also read dynamic forms, and attachments whose streams declare no type.
     let is_untyped =
         |file: &Object| objects.resolve(file).as_stream().is_ok_and(|it| !it.dict.has_type(b"EmbeddedFile"));
     if members.has(b"XFA") || (key == b"EF" && members.iter().any(|(_, file)| is_untyped(file))) {

@@ -110,7 +110,7 @@ pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result
     if !has_text {
         reader.sink.note(ExtractionError::Image);
     }
-    // Stamps, form fields, patterns, and the pages of earlier revisions.
+    // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
     for object in objects.iter() {
         let Object::Stream(Stream { dict, .. }) = object else { continue };
         if dict.has(b"BBox") {
@@ -235,7 +235,7 @@ impl<'r> PdfPageReader<'r> {
         Ok(font)
     }
 
-    /// Draws strings, between which numbers move the cursor back.
+    /// Draws a text array, which alternates strings with numbers that move the cursor back.
     fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
         let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
         let before = self.text.len();

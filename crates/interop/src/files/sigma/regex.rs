@@ -13,7 +13,7 @@ const NESTING_MAX: usize = 100;
 const COUNT_MAX: u64 = 1_000;
 /// Maximum size after expanding repetitions. RE2 has a fixed memory budget.
 const SIZE_MAX: u64 = 100_000;
-/// What a class costs RE2, in characters.
+/// The size that a character class adds to an RE2 program, counted in literal characters.
 const CLASS_SIZE: u64 = 8;
 const POSIX_CLASSES: &str = "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
 
@@ -112,7 +112,7 @@ fn count(rest: &mut RemainingChars<'_>) -> Result<Option<u64>, SigmaRegexError> 
     *rest = ahead;
     let (least, most) = bounds.split_once(',').unwrap_or((&bounds, &bounds));
     match [least, most].map(|bound| (!bound.is_empty()).then(|| bound.parse::<u64>().unwrap_or(u64::MAX))) {
-        [Some(least), Some(most)] if least > most => Err(Invalid("a count has its bounds in the wrong order")),
+        [Some(least), Some(most)] if least > most => Err(Invalid("a repetition's minimum exceeds its maximum")),
         [least, most] => Ok(least.max(most).max(Some(1))),
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
             "}" => depth -= 1,
             _ => {}
         }
-        // These may belong to the next rule.
+        // `private` and `global` may be modifiers of the next rule.
         if !["private", "global"].contains(&token.text) {
             (extent.code.end, has_begun) = (token.range().end, true);
         }

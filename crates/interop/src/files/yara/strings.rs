@@ -46,7 +46,7 @@ fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), R
     ensure(code <= CODE_BYTES_MAX, at, "the string is too long for `base64`")
 }
 
-/// Checks the jumps of a hex string in its text, because the parser's tree has lost how they are written.
+/// Checks the jumps of a hex string in the source text, because the syntax tree does not keep their notation.
 fn jumps(declaration: &str) -> Result<(), &'static str> {
     let code: Vec<Token<'_>> = tokens(declaration, 0).filter(Token::is_code).collect();
     if code.windows(2).any(|pair| matches!(pair, [a, b] if is_jump_at_edge(a.text, b.text))) {

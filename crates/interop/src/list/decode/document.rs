@@ -27,7 +27,7 @@ pub(in crate::list) struct DecodedFile {
     pub(in crate::list) subject: String,
     /// The texts that values are read from, with tables as tab-separated lines.
     pub(in crate::list) sheets: Vec<Sheet>,
-    /// The texts that are read only for signs of restriction.
+    /// The texts that are read only for restriction hints.
     pub(in crate::list) metadata: Vec<TextFragment>,
     /// Attachments, forwarded messages, or the members of an archive.
     pub(in crate::list) children: Vec<Self>,

@@ -149,7 +149,7 @@ impl Decoder {
                 false => openioc::read(&root)?.finish(&mut self.notes),
             });
         } else if mail::is_mail(text.as_bytes()) {
-            // Its lines ended with a carriage return alone.
+            // A mail with bare carriage returns is recognised only now that its line ends are normalised.
             return self.mailbox(text.as_bytes());
         } else if html::is_html(&text) {
             self.hold_if_struck_out(&text);
@@ -234,7 +234,7 @@ impl Decoder {
         let mut document = DecodedFile::default();
         document.add_hidden(self.text(archive.comments().trim_ascii(), None));
         for (index, name) in archive.names.clone().iter().enumerate() {
-            // Names are not shared, but are scanned for signs of restriction.
+            // Names are not shared, but are scanned for restriction hints.
             let name = self.text(name, "cp850".parse().ok());
             let base_name = name.rsplit('/').next().unwrap_or_default();
             if base_name.is_empty() || name.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&base_name) {

@@ -52,7 +52,7 @@ pub(super) fn read(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
             others.insert((key.to_owned(), text_of(value)));
         }
         if others.len() > OTHER_VALUES_MAX {
-            return Err(IntakeError::more_than(OTHER_VALUES_MAX, "other values"));
+            return Err(IntakeError::more_than(OTHER_VALUES_MAX, "distinct values in other n6 fields"));
         }
         records.add(HEADER.map(|column| cell(event, column)).each_ref().map(String::as_str))
     };
@@ -70,7 +70,7 @@ fn cell(event: &Value<'_>, column: &str) -> String {
         ("tlp", _) if member("tlp").is_empty() && member("restriction").trim().eq_ignore_ascii_case("public") => {
             "clear".to_owned()
         }
-        // Delisted, expired or replaced.
+        // An event that is delisted, expired or replaced is not for detection.
         ("to_ids", _) if !["", "active"].contains(&member("status").as_str()) => "false".to_owned(),
         ("ip", Some(addresses)) if addresses.is_array() => {
             addresses.members().map(|it| address(&it)).collect::<Vec<_>>().join(" ")

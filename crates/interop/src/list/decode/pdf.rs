@@ -5,15 +5,15 @@ use crate::list::column::ColumnMeaning;
 use crate::list::entry::ListValue;
 use crate::list::hint::TypeHint;
 
-/// Readers look this far for the end-of-file marker.
+/// PDF readers search this many trailing bytes for the end-of-file marker.
 const TRAILER_BYTES_MAX: usize = 1024;
 /// Hexadecimal digits of MD5, SHA-1, SHA-256 and SHA-512.
 const DIGEST_LENGTHS: [usize; 4] = [32, 40, 64, 128];
-/// A shorter word does not fill a line or a cell.
+/// Minimum length of a word that may have been wrapped. A shorter one does not fill a line or cell.
 const WRAPPED_BYTES_MIN: usize = 16;
 const WRAPPED_LINES_MAX: usize = 8;
 
-/// Words of a full line of prose.
+/// Minimum number of words in a full line of prose.
 const PROSE_WORDS_MIN: usize = 7;
 
 /// Whether the file has an end-of-file marker. A truncated file may have lost the page with its label.

@@ -52,7 +52,6 @@ impl XmlElement {
         self.find(path).map_or("", |element| element.text.trim())
     }
 
-    /// Itself and all elements in it, in document order.
     pub(super) fn descendants(&self) -> impl Iterator<Item = &Self> {
         let mut pending = vec![self];
         std::iter::from_fn(move || pending.pop().inspect(|element| pending.extend(element.children.iter().rev())))

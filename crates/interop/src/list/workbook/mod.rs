@@ -105,7 +105,6 @@ fn listed(sheets: &[calamine::Sheet]) -> Result<Vec<calamine::Sheet>, IntakeErro
     Ok(sheets.iter().filter(|sheet| sheet.typ != SheetType::ChartSheet).cloned().collect())
 }
 
-/// A row and a column, from 0, and the text there.
 type Cell = ((u32, u32), String);
 
 /// What is left of the limits for all sheets together.

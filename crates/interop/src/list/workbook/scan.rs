@@ -85,7 +85,7 @@ pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>
             settings += 1;
             let is_copied = is_styles && ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref());
             if settings > SETTINGS_MAX || is_copied && element.len() > STYLE_BYTES_MAX {
-                return Err(too_large("the styles that a spreadsheet program writes"));
+                return Err(too_large("the supported number or size of styles and settings"));
             }
             match element.local_name().as_ref() {
                 "sheet" => sheets.extend(attribute(&element, "name").zip(attribute(&element, "id"))),
@@ -104,8 +104,9 @@ pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>
         let target = targets.get(&id).map(|target| target.trim_start_matches('/').to_lowercase()).unwrap_or_default();
         let index = names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target));
         // Sheets that share a part would multiply the work.
-        let index =
-            index.filter(|index| seen.insert(*index)).ok_or_else(|| unreadable("a sheet has no part of its own"))?;
+        let index = index
+            .filter(|index| seen.insert(*index))
+            .ok_or_else(|| unreadable("a sheet's XML file is missing or shared with another sheet"))?;
         let mut rows = Vec::new();
         let mut number = 0usize;
         each_event(&mut package, index, &mut |event| {

@@ -46,7 +46,7 @@ pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
 /// to confirm a guess about the content.
 ///
 /// # Errors
-/// Invalid JSON, and JSON that holds anything but whole events.
+/// Fails for invalid JSON, or JSON that contains anything other than complete events.
 pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<NormalisedDocument, IntakeError> {
     let mut splice = EditCollector::new(&text);
     let mut count = 0usize;

@@ -33,7 +33,7 @@ const RELATED: (&str, &str) = ("relationship_type", "related-cluster");
 
 /// Maximum size of a cluster, five times that of the largest in MISP's default galaxies.
 const CLUSTER_BYTES_MAX: usize = 512 << 10;
-/// Once copies take this much of an event, each further cluster is attached only once.
+/// Size limit for embedded cluster copies in an event. Beyond it, each further cluster is attached only once.
 const COPIES_BYTES_MAX: usize = 4 << 20;
 
 const GALAXY_FIELDS: [&str; 8] =
@@ -259,7 +259,7 @@ impl Revision {
     /// in the `earlier` version. Removing a tag removes its cluster and the related clusters.
     ///
     /// # Errors
-    /// A document that is not strict JSON.
+    /// Fails if the document is not strict JSON.
     pub fn attach_clusters(
         &mut self,
         document: &[u8],

@@ -159,7 +159,7 @@ impl SearchCriteria {
         self
     }
 
-    /// Whether it admits attributes that are marked for detection and not deleted.
+    /// Whether the search can match attributes that are marked for detection and not deleted.
     pub fn admits_indicators(&self) -> bool {
         self.attribute.to_ids.is_none_or(|flag| flag.accepts(true)) && self.attribute.deleted.accepts(false)
     }
@@ -271,7 +271,7 @@ impl TagCriteria {
     /// Reads `tagname`, in which `%` is a wildcard.
     ///
     /// # Errors
-    /// No name, or too many.
+    /// Fails if there is no tag name, or too many.
     pub fn read(asked: &Fields) -> Result<Self, CriteriaError> {
         terms(asked, &["tagname", "tag", "name"], MatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
     }

@@ -31,7 +31,7 @@ type Tags = Vec<Arc<str>>;
 #[derive(Debug, Default)]
 pub struct EventHistory {
     elements: HashMap<ObjectUuid, ElementHistory>,
-    /// Elements that the last version lacks, by the object that they were in.
+    /// Elements missing from the latest version, keyed by their former parent object.
     removed: BTreeMap<Option<ObjectUuid>, BTreeSet<ObjectUuid>>,
     event_tags: Tags,
     /// One allocation for each tag name.

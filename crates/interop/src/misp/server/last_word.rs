@@ -1,4 +1,4 @@
-//! Events in which everything was deleted or withheld, for servers that pull.
+//! Placeholders that tell pulling MISP servers that all of an event was deleted or withheld.
 
 use std::borrow::Borrow;
 

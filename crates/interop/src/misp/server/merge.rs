@@ -180,7 +180,7 @@ impl EventMerger {
             let change = new.get(key);
             let is_label = TAG_KEYS.contains(&key) || unseen::GROUP.contains(&key);
             if shown.is_to_server && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
-                // MISP omits empty lists.
+                // MISP omits empty lists, so drop the stored list if a server did not send it.
                 continue;
             }
             if holds_elements(key) {

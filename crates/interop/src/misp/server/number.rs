@@ -15,7 +15,7 @@ const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
 /// Bytes of a UUID that make its legacy id.
 const LEGACY_BYTES: usize = 6;
 
-/// The id of a UUID unless another UUID had it first: see [`Numbering`].
+/// The default numeric id of a UUID. [`Numbering`] handles collisions.
 pub fn number_of(uuid: &ObjectUuid) -> u64 {
     candidate_number(uuid, 0).into()
 }

@@ -63,7 +63,7 @@ impl PackedEvent {
     /// Packs a long document that was given as text.
     ///
     /// # Errors
-    /// A document that is not strict JSON.
+    /// Fails if the document is not strict JSON.
     pub fn pack(self) -> Result<Self, ParseError> {
         if self.is_packed() || self.outline.len() < PACKED_BYTES_MIN {
             return Ok(self);
@@ -76,7 +76,7 @@ impl PackedEvent {
     /// The same event with another `timestamp`.
     ///
     /// # Errors
-    /// A document that is not strict JSON.
+    /// Fails if the document is not strict JSON.
     pub fn with_version(&self, version: ObjectVersion) -> Result<Self, ParseError> {
         let mut revision = Revision::default();
         revision.set_version(version);

@@ -59,7 +59,7 @@ impl Revision {
     /// Adds the analyst data of an earlier version: MISP servers push it separately, so their next version lacks it.
     ///
     /// # Errors
-    /// A document that is not strict JSON.
+    /// Fails if the document is not strict JSON.
     pub fn keep_analyst_data(&mut self, earlier: &[u8]) -> Result<(), ParseError> {
         self.copy_analyst_data(earlier, &|_| true)
     }
@@ -67,7 +67,7 @@ impl Revision {
     /// Adds the analyst data that a client put into an event. Entries with an `id` were served earlier, and are skipped.
     ///
     /// # Errors
-    /// A document that is not strict JSON.
+    /// Fails if the document is not strict JSON.
     pub fn add_new_analyst_data(&mut self, change: &[u8]) -> Result<(), ParseError> {
         self.copy_analyst_data(change, &|element| element.get("id").is_none())
     }
@@ -87,7 +87,7 @@ impl Revision {
     /// The revised document, as `{"Event": {..}}`.
     ///
     /// # Errors
-    /// A document that is not strict JSON.
+    /// Fails if the document is not strict JSON.
     pub fn apply(&self, document: &[u8]) -> Result<Vec<u8>, ParseError> {
         let document = parse_large(document)?;
         let mut out = RawJsonWriter::default();

@@ -87,7 +87,7 @@ fn source_of(text: &str) -> String {
 /// Reads the sightings that a MISP server pushes for an event, each with its source. Invalid sightings are skipped.
 ///
 /// # Errors
-/// Anything but a list of sightings.
+/// Fails if the body is not a list of sightings.
 pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json::Result<Vec<(Sighting, String)>> {
     // Deserialise into structs, so that other input fails before it uses much memory.
     let pushed = match body.trim_ascii_start().first() {

@@ -49,7 +49,6 @@ impl RawJsonWriter {
         self.text.push(':');
     }
 
-    /// Writes a value that is already JSON.
     pub(super) fn value(&mut self, raw: &str) {
         self.separate();
         self.compress();
@@ -88,7 +87,7 @@ impl RawJsonWriter {
     }
 
     fn separate(&mut self) {
-        // No value ends with one of these.
+        // No JSON value ends with `{`, `[` or `:`, so any other last character calls for a comma.
         if !self.text.is_empty() && !self.text.ends_with(['{', '[', ':']) {
             self.text.push(',');
         }

@@ -32,7 +32,7 @@ impl EntryMatcher {
         let (usable, matcher) = match kind {
             ListKind::String => (len, Self::Whole(list.iter().map(|entry| small(entry)).collect())),
             ListKind::Substring => {
-                // An empty text is part of every value.
+                // Drop empty entries, which would match every value.
                 let parts: Vec<_> = list.iter().map(|entry| small(entry)).filter(|entry| !entry.is_empty()).collect();
                 let search = Box::new(AhoCorasick::new(&parts)?);
                 (parts.len(), Self::Part(parts, search))

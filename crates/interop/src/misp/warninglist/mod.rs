@@ -149,7 +149,7 @@ impl WarningList {
         self.entries.networks()
     }
 
-    /// The first of some lists that has a value in canonical form, compared as text.
+    /// The first of `lists` that contains `text`, a value in canonical form.
     pub(crate) fn first_with_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
         let value = ValueForms::text(text);
         lists.iter().map(Arc::as_ref).find(|list| list.entries.find(&value).is_some())

@@ -9,7 +9,7 @@ use crate::misp::server::Fields;
 /// The MISP keys that have no STIX equivalent here, with their descriptions.
 const WITHOUT_PLACE: [(&str, &str); 9] = [
     ("EventReport", "event reports"),
-    ("Galaxy", "galaxy clusters, but for their tags"),
+    ("Galaxy", "galaxy clusters (only their tags are kept)"),
     ("ObjectReference", "references between objects"),
     ("ShadowAttribute", "proposals"),
     ("Note", "notes"),
@@ -46,8 +46,8 @@ impl StixObjectWriter<'_> {
             ("created", changed.clone()),
             ("modified", changed),
             ("object_marking_refs", marking.into()),
-            ("abstract", "What this bundle lacks of the MISP event".into()),
-            ("content", format!("STIX has no place for: {}.", lost.join("; ")).into()),
+            ("abstract", "Parts of the MISP event that this STIX bundle omits".into()),
+            ("content", format!("STIX cannot express: {}.", lost.join("; ")).into()),
             ("object_refs", json!([report])),
         ]);
         self.objects.push(note.into());

@@ -144,7 +144,7 @@ fn what_stix_has_no_place_for_is_named_to_those_who_may_know_of_it() {
     let report = json!([{ "uuid": uuid(9), "name": "r", "content": "c", "Tag": [{ "name": "tlp:amber" }] }]);
     let converted = convert_event(&event(json!({ "EventReport": report })));
     let note = only(&converted, "note");
-    assert_eq!(note["content"], "STIX has no place for: event reports.");
+    assert_eq!(note["content"], "STIX cannot express: event reports.");
     assert_eq!(tlp_of(&converted, note), Tlp::Amber);
     // An event without content refers to its creator.
     assert_eq!(only(&converted, "report")["object_refs"], json!(["identity--0b1c2d3e-0000-4000-8000-00000000000c"]));

@@ -9,7 +9,7 @@ pub enum IndexedMarkingClass {
     Plain(Tlp),
     /// A stated TLP with further limits, such as a sharing group, terms of use or a victim.
     Limited,
-    /// Unlabelled, held, or with an unknown identifier role. Another object or a review may release it.
+    /// Unlabelled, held for review, or with an unknown identifier role. Another object or a review may relax it.
     Open,
 }
 

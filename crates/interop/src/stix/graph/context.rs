@@ -24,7 +24,7 @@ use crate::stix::{StixFormat, StoredDependencies, StoredObject, references, skip
 /// How a stored object may affect a document's markings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredObjectTrust {
-    /// Its owner may change the document, so it is treated like one of the document's objects.
+    /// The stored object's owner may edit the document, so the object is treated as part of the document.
     Trusted,
     /// The object has a different owner than the document. It can only restrict, and is not checked for repeated values.
     Foreign,
@@ -67,12 +67,12 @@ impl<'g> MarkingContext<'g> {
         self.scope.is_reassessing = true;
     }
 
-    /// Whether the trusted documents with this link must be [observed](Self::observe).
+    /// Whether trusted stored documents found under this index key must be passed to [`Self::observe`].
     pub fn compares(&self, link: Link) -> bool {
         self.scope.compares(link)
     }
 
-    /// Records how widely a trusted document has released an id. Call this for all such documents before adding objects.
+    /// Records the least strict marking that a trusted document gives an id. Call for all of them before adding objects.
     pub fn observe(&mut self, graph: &Graph, link: Link) {
         if self.scope.compares(link) {
             self.scope.observe(graph, link);
@@ -241,7 +241,7 @@ impl<'g> MarkingContext<'g> {
     /// [`Format::restrict_dependents`](crate::Format::restrict_dependents) does within one document.
     ///
     /// # Errors
-    /// Markings that grow beyond their limits.
+    /// Fails if a merged marking exceeds its size limits.
     pub fn restrict_dependents(&self, document: &[u8], parsed: &mut ParsedObject) -> Result<(), ParseError> {
         if !self.parts.is_empty() {
             let graph = Graph::of(&parsed.object.units);

@@ -62,7 +62,7 @@ impl LinkVariant {
 }
 
 impl Link {
-    /// Whether objects with this link can have different restrictions, so that a sample is not representative.
+    /// Whether objects under this index key can differ in their restrictions, so that checking one is not enough.
     pub fn has_variants(self) -> bool {
         match self.relation {
             Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => class.is_restricted(),
@@ -111,7 +111,7 @@ impl Graph {
         restricted.map(|node| Link { id: node.uuid, relation: Relation::Received }).collect()
     }
 
-    /// The variants in which the document has one of its links.
+    /// The distinct markings that the document has under the index key `link`.
     pub fn variants(&self, link: Link) -> BTreeSet<LinkVariant> {
         if !link.has_variants() {
             return BTreeSet::new();
@@ -154,7 +154,7 @@ impl Graph {
 }
 
 impl Node {
-    /// This object's variant of `link`.
+    /// This object's markings under the index key `link`.
     pub fn variant(&self, link: Link) -> LinkVariant {
         LinkVariant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
     }

@@ -34,7 +34,7 @@ pub(super) enum ExplicitMarking {
     Nothing,
     /// A TLP for the whole object, and nothing else.
     Tlp(Tlp),
-    /// Any other restriction, a sign of one, or something unreadable.
+    /// Any other restriction, a hint of one in text, or something unreadable.
     Other,
 }
 
@@ -224,12 +224,12 @@ impl Node {
         self.is_category || CATALOG_TYPES.contains(&self.type_name())
     }
 
-    /// Whether it is background knowledge, as opposed to the evidence of one case.
+    /// Whether the object is background knowledge, such as a malware family, rather than evidence from one case.
     pub(super) fn is_knowledge(&self) -> bool {
         self.is_catalog_entry() || KNOWLEDGE_TYPES.contains(&self.type_name())
     }
 
-    /// Whether its marking depends on the objects that name it.
+    /// Whether the object's marking depends on the objects that refer to it.
     pub(super) fn follows_others(&self) -> bool {
         !self.states_colour() || is_open(&self.marking)
     }

@@ -16,7 +16,7 @@ use crate::stix::{StixFormat, colour_of};
 
 /// Header key: the document that caused a stored one to be re-marked.
 const RESTATED: &str = "restated";
-/// Header key: a version that must release nothing new. A review decision creates a later version, which may.
+/// Header key: this version may only tighten markings. A later version, created by a review, may relax them.
 const TIGHTENING: &str = "tightening";
 /// Header key: an operator asked for this version to be marked from scratch.
 const REASSESSED: &str = "reassessed";

@@ -17,7 +17,7 @@ pub(super) struct ReferenceRoles {
     /// The members and authors of its reports, and what those contain.
     reported: HashSet<ObjectUuid>,
     creators: HashSet<ObjectUuid>,
-    /// Named by objects that may quote them, such as notes.
+    /// The ids referred to by objects that may quote them, such as notes.
     discussed: HashSet<ObjectUuid>,
     translated: HashSet<ObjectUuid>,
     /// See [`Graph::independent_ids`].
@@ -49,7 +49,7 @@ impl ReferenceRoles {
             if roles.reported.contains(&node.uuid) {
                 return is_reusable || node.is_labelled();
             }
-            // Polling labels every object, even a new version of a restricted report's indicator, so a label is not enough.
+            // A label alone does not show independence: polling a feed labels every object, even a restricted report's indicator.
             is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.namers.contains_key(&node.uuid))
         };
         let independent = graph.versions.keys().filter(|id| graph.versions(id).all(is_independent)).copied().collect();
@@ -116,7 +116,7 @@ impl<'g> InheritanceScope<'g> {
         Self { own, widest: HashMap::new(), is_reassessing: false }
     }
 
-    /// Whether [`Self::observe`] can learn anything from the documents with this link.
+    /// Whether stored documents found under this index key are relevant to [`Self::observe`].
     pub(super) fn compares(&self, link: Link) -> bool {
         let roles = self.own.roles();
         match (link.relation, self.own.versions(&link.id).next()) {

@@ -34,7 +34,7 @@ const PROPOSED_FIELDS: [&str; 9] =
 /// The sender of an annotation.
 #[derive(Clone, Copy, Debug)]
 pub struct Annotator<'a> {
-    /// Its creator, unless a server names another.
+    /// The organisation recorded as the annotation's creator, unless a sending server names another.
     pub organisation: &'a Organisation,
     /// Whether the sender is a server. If so, its creator and times are kept, and it has already lowered the distribution.
     pub is_server: bool,

@@ -40,7 +40,7 @@ pub enum IndexFeature {
     Element(EventName),
 }
 
-/// The type name of a unit whose own is missing or unusable.
+/// The fallback type name for a unit with a missing or unusable type.
 const UNKNOWN_TYPE: &str = "unknown";
 /// Types and object names that a served element can have without its stored unit having them.
 const SERVED_ONLY_TYPES: [&str; 3] = ["other", "anonymised", UNKNOWN_TYPE];

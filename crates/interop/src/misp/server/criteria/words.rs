@@ -11,7 +11,7 @@ use crate::misp::server::TITLE_MISSING;
 use crate::words::Phrase;
 
 impl SearchCriteria {
-    /// Sets of phrases: every result has one out of each among its [passages](crate::passage::passages) or its local tags.
+    /// Sets of phrases. Every result has one phrase of each set in its [texts](crate::passage::passages) or local tags.
     pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
         let of_title = self.event.title.iter().flat_map(|terms| terms.required_parts());
         // The word index omits deleted attributes and values without a space, so it cannot narrow searches for those.
