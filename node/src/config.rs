@@ -33,7 +33,7 @@ pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 /// The commented file that `cresset init` writes; a test parses it.
 pub(crate) const EXAMPLE: &str = include_str!("../../deploy/config/cresset.toml");
 
-/// The whole file, with the sections of the hub in one place.
+/// The parsed configuration file, with the core hub's sections grouped in `hub`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "RawConfigFile")]
 pub(crate) struct Config {
@@ -58,11 +58,11 @@ pub(crate) struct Config {
     pub(crate) csaf: Vec<SourceConfig>,
     /// Files and URLs with lists of exploited vulnerabilities.
     pub(crate) exploited: Vec<exploited::SourceConfig>,
-    /// The consent to private matching; without it the hub offers nothing.
+    /// Lets other hubs privately test whether this hub knows a value. Off if absent.
     pub(crate) matching: Option<cresset_matching::MatchingConfig>,
     /// Search engines and syslog servers that get indicators.
     pub(crate) siem: Vec<cresset_siem::SiemConfig>,
-    /// Directories and buckets that hold tables or the log.
+    /// Data lake exports: directories and buckets that receive tables or the log.
     pub(crate) lake: Vec<cresset_lake::LakeConfig>,
     /// Hubs of other consortia that this hub writes files for.
     pub(crate) transfer_out: Vec<cresset_transfer::export::ExportConfig>,

@@ -31,7 +31,7 @@ pub(crate) enum ProcessRole {
     Writer(Box<StatusService>),
     /// Waiting to become the writer.
     Standby {
-        /// Why it could not take over now, even if the writer were gone.
+        /// The problem, if any, that would prevent this standby from taking over.
         fault: Option<Problem>,
     },
     /// Serving reads alongside the writer.

@@ -37,7 +37,7 @@ pub(crate) struct ReplicaView {
     pending: Arc<PendingReloads>,
     /// Held during a refresh. It holds the error that was last logged.
     refreshing: Mutex<Option<String>>,
-    /// Every commit before this is in the view.
+    /// The view includes every database commit made before this instant.
     complete_at: Mutex<Option<Instant>>,
 }
 
@@ -111,7 +111,7 @@ impl ReplicaView {
         let complete_at = Instant::now().checked_sub(self.replica.lag());
         let error = self.reload().err().map(|error| error.to_string());
         if let Some(error) = error.as_ref().filter(|_| error != *logged) {
-            tracing::warn!(error, "cannot follow the writer's changes");
+            tracing::warn!(error, "cannot load the hub's latest changes from the database");
         }
         if error.is_some() {
             [&self.pending.anything, &self.pending.files].iter().for_each(|flag| flag.store(true, Ordering::SeqCst));

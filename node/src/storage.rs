@@ -14,7 +14,7 @@ use cresset_provenance::postgres::{
 
 pub(crate) use self::error::StorageError;
 
-/// The names under which the writer announces its listeners.
+/// Names under which the hub's writer process stores its listening addresses for gateway processes.
 pub(crate) const NATIONAL: &str = "national";
 pub(crate) const CONSOLE: &str = "console";
 
@@ -49,7 +49,7 @@ pub(crate) fn try_acquire(postgres: &Postgres, config: &HubConfig) -> Result<Opt
     Ok(Some(backend))
 }
 
-/// Becomes the writer of the configured databases, whatever they and the data directory hold.
+/// Acquires the PostgreSQL writer lease, without checking what the databases and the data directory contain.
 pub(crate) fn acquire(config: &HubConfig) -> Result<Lease, StorageError> {
     databases(config)?.try_acquire()?.ok_or(StorageError::WriterRuns)
 }

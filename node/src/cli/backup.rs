@@ -75,7 +75,7 @@ fn open(hub: &HubConfig) -> Result<Store, NodeError> {
         return Ok(Store::open(&hub.database_dir(), &StoreOptions::default())?);
     }
     let lease = storage::acquire(hub)?;
-    // The last writer may have been another machine.
+    // Load the keys from the database, because the hub may last have run on another machine.
     SharedKeys::restore(&StorageBackend::Writer(lease.clone()), hub)?;
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
 }

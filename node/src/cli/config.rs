@@ -73,7 +73,7 @@ fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) 
 
 fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String)> {
     let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
-    let listen = if listen.is_empty() { "nowhere: this hub only dials".to_owned() } else { listen.join(", ") };
+    let listen = if listen.is_empty() { "nowhere: outgoing connections only".to_owned() } else { listen.join(", ") };
     vec![
         ("data_dir", config.hub.data_dir.display().to_string()),
         ("keys", place(&config.hub.keys)),

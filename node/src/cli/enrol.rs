@@ -196,7 +196,7 @@ fn requested(answer: &EnrolRequestReport) -> String {
     table.row(["consortium", &answer.consortium]);
     let recovery = match &answer.recovery_key {
         Some(path) => format!("{path}: take it offline now, in two places; this hub does not need it"),
-        None => "the one in the roster stays".to_owned(),
+        None => "unchanged, as listed in the roster".to_owned(),
     };
     table.row(["recovery key", &recovery]);
     format!(

@@ -154,12 +154,12 @@ async fn recover(
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
 ) -> Result<HubRecoveryReport, NodeError> {
-    // Held so that no daemon starts beside this one.
+    // Hold the control socket, so that no daemon starts during the recovery.
     let _socket = socket::claim(&config.api.socket)?;
     restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;
     loop {
         let backend = storage::for_writing(&config.hub)?;
-        // A supplement may have brought newer keys than a restored database has.
+        // A recovery supplement (written at key renewal) may contain newer keys than the restored database.
         SharedKeys::discard(&backend, &config.hub)?;
         eprintln!("asking other hubs which log this hub writes now");
         find_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;

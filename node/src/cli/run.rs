@@ -57,7 +57,7 @@ const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(3_600);
 const MONITORING_DEADLINE: Duration = Duration::from_secs(1);
 /// How long blocking work, such as signing, may take after the requests have drained.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
-/// How long to wait after an error to see whether the lease was lost, which is detected slightly later.
+/// How long to wait after an error to see whether the PostgreSQL writer lease was lost, which is detected slightly later.
 const LEASE_VERDICT_WAIT: Duration = Duration::from_secs(5);
 /// The drain time after losing the lease. Short, because peers ignore the next writer until this node has disconnected.
 const LOST_DRAIN_DEADLINE: Duration = Duration::from_secs(1);
@@ -75,7 +75,7 @@ pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) 
         DataDir::new(&config.hub).create()?;
     }
     let keys = KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::command))?.joined();
-    // Hubs connect while the node starts. An unreadable roster is reported by that start.
+    // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
     if let Ok(chain) = DataDir::new(&config.hub).chain(system_clock()(), &Verifier) {
         names::learn(&chain.effective());
     }
@@ -151,7 +151,7 @@ impl StopReason {
     }
 }
 
-/// Waits to become the writer, then runs the node. An error means that it did not start.
+/// Waits to become the writer (the one process that may write to the store), then runs the node. `Err` means it did not start.
 async fn as_writer(
     config: &Config,
     keys: Arc<dyn KeyStore>,
@@ -267,7 +267,7 @@ async fn live(
         () = succession::listed(&node.services.lifecycle) => StopReason::NextGeneration,
         () = repair::wait_for_disk_recovery(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => StopReason::DiskIsBack,
         ended = node.services.tasks.failure() => StopReason::Failed(NodeError::Task(ended)),
-        _ = servers.join_next() => StopReason::Failed(NodeError::Runtime(io::Error::other("a listener ended"))),
+        _ = servers.join_next() => StopReason::Failed(NodeError::Runtime(io::Error::other("a server task stopped unexpectedly"))),
     };
     notify(if matches!(end, StopReason::Asked | StopReason::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(ProcessRole::Changing);

@@ -12,7 +12,7 @@ impl Config {
     /// Earlier releases used the working directory. If more of the files exist there, it remains the base for all paths; otherwise
     /// an upgrade would start the hub on an empty data directory.
     pub(super) fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) {
-        // `data_dir = "."` exists everywhere; its roster does not.
+        // Look for the roster directory, because a `data_dir` such as "." would exist under either base.
         let roster = self.hub.data_dir.join("roster");
         let mut paths = all(self);
         paths.retain(|path| path.is_relative());
@@ -33,7 +33,7 @@ impl Config {
         }
         self.hub.configured_paths = all(self).into_iter().map(|path| path.clone()).collect();
         for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
-            // A profile is a file if it has a slash, and otherwise a name.
+            // A token profile is a file path if it contains a slash, and otherwise a name.
             if let KeyStoreConfig::Pkcs11(token) = keys
                 && let Some(profile) = token.profile.as_mut().filter(|profile| profile.contains('/'))
             {

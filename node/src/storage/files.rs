@@ -18,7 +18,7 @@ const MARKER: &str = "moved-to-postgres";
 const MARKER_TEXT: &[u8] = b"This hub is in PostgreSQL. Running it on this disk as well would fork its log.\n";
 /// Clients take the self-signed certificate from the data directory, so it stays there.
 const CERTIFICATE: &str = "certificate.pem";
-/// The hub's own files in each of [`folders`]; `*` stands for a number or an id. The fence itself moves with the store.
+/// File name patterns for each of [`folders`]; `*` is a number or an id. The anti-rollback fence moves with the store instead.
 const NAMES: [&[&str]; 4] = [
     &[
         "consortium",
@@ -109,7 +109,7 @@ pub(crate) fn replace(
     source: &StorageBackend,
     target: &StorageBackend,
 ) -> Result<usize, StorageError> {
-    // An interrupted migration is being reversed: the files never left.
+    // The source has no files if an interrupted migration is being reversed: they are still at the target.
     if !has_hub(config, source)? {
         return if has_hub(config, target)? { Ok(0) } else { Err(StorageError::NoFiles) };
     }

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 const RECHECK_SECONDS: u64 = 60;
 
 outbound_section! {
-    /// `[timestamps]`
+    /// The `[timestamps]` section: the RFC 3161 time-stamp authority, and how often to use it.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct TimestampConfig {
@@ -59,7 +59,7 @@ pub(crate) struct AuthorityClient {
     every: u64,
 }
 
-/// The connector for `[timestamps]`, and the gateway that runs it.
+/// The background connector that obtains time stamps for this hub's checkpoints.
 #[derive(Clone)]
 pub(crate) struct Timestamper {
     authority: Arc<AuthorityClient>,
@@ -100,7 +100,7 @@ impl Connector for Timestamper {
         if !std::mem::replace(&mut self.has_started, true)
             && let Some(last) = newest_time(&self.store, &self.log.id)
         {
-            // A restart neither spends another token, which authorities charge for, nor postpones the next one.
+            // Resume the schedule from the last stored time stamp, so that a restart neither buys an extra one nor delays the next.
             self.status.last.store(last, Ordering::Relaxed);
             self.handle.set_last_success(Some(last));
             let pause = last.saturating_add(every).saturating_sub(self.log.now().0).min(every);
@@ -172,7 +172,7 @@ impl Diagnostic for StampError {
         match self {
             Self::Outbound(error) => error.problem(),
             Self::Status(status, _) => {
-                Problem::hinted(format!("the authority answers {status}"), "check `url` in [timestamps]")
+                Problem::hinted(format!("the time-stamp authority returned {status}"), "check `url` in [timestamps]")
             }
             Self::Store(error) => error.problem(),
             Self::Response(..) | Self::Nonce => Problem::new(self),

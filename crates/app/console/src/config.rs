@@ -8,7 +8,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use url::Url;
 
-/// `[console]`
+/// The `[console]` section: the web console's address, TLS settings and single sign-on.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ConsoleConfig {
@@ -27,7 +27,7 @@ pub struct ConsoleConfig {
     pub oidc: Option<SignOnConfig>,
 }
 
-/// `[console.oidc]`
+/// The `[console.oidc]` section: single sign-on with OpenID Connect.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignOnConfig {

@@ -1,4 +1,4 @@
-//! The other hubs as options of a form.
+//! Lists the other hubs for the recipient fields of forms.
 
 use cresset_gateway::HubInfo;
 use cresset_protocol::membership::roster::HubEntry;

@@ -30,7 +30,7 @@ struct InboxPage {
     is_cut: bool,
 }
 
-/// A request to answer, or something to decide.
+/// An inbox row: a request to answer, or a pending decision.
 struct InboxTask {
     kind: &'static str,
     path: String,

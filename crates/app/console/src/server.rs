@@ -15,7 +15,7 @@ use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::signin::OidcProvider;
 
-/// A whole team may come through one proxy, each browser with up to six connections.
+/// Connection limit per IP address. A whole team may share one proxy, with up to six connections per browser.
 const CONNECTIONS_PER_ADDRESS: usize = 256;
 /// How long in-flight responses may take to finish at shutdown.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);

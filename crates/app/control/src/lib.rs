@@ -73,7 +73,7 @@ use self::status::StatusService;
 use self::withdrawals::WithdrawalService;
 use crate::publish::holds::HeldPublishService;
 
-/// The state of every topic, for the router and for tests.
+/// The services behind all control routes, for the router and for tests.
 pub struct ControlServices {
     pub orders: OperatorActionLog,
     pub logs: LogQueryService,

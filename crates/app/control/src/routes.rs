@@ -1,4 +1,4 @@
-//! Joins the routes of all topics.
+//! Combines the routes of all control services.
 
 use std::sync::Arc;
 

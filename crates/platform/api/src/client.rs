@@ -23,7 +23,7 @@ use crate::error::{ApiErrorBody, ErrorCode};
 
 /// Maximum response size. A response can contain a whole object.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
-/// A document at the size limit takes minutes to encrypt. After this time, the daemon is assumed to hang.
+/// Time after which the daemon is assumed to hang. It is long, because the largest documents take minutes to encrypt.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Talks to one daemon, one connection per call. Every call blocks.
@@ -172,7 +172,7 @@ impl QueryStringBuilder {
     }
 }
 
-/// RFC 3986 section 2.3: everything but the unreserved characters.
+/// Percent-encodes all characters except the unreserved ones (RFC 3986 section 2.3).
 pub fn percent_encode(text: &str) -> String {
     let unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     text.bytes()

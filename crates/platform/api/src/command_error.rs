@@ -81,7 +81,7 @@ pub enum CommandError {
         /// The expected kind.
         wanted: FileKind,
     },
-    /// New encryption keys without a copy for the recovery file.
+    /// New encryption keys were requested without `--recovery-out`.
     #[error("new encryption keys need --recovery-out FILE; without that copy they cannot be recovered")]
     RecoveryOutMissing,
     /// A "not found" error that must exit as a failure, because the command uses the "not found" exit code for an empty result.

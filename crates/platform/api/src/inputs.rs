@@ -1,4 +1,4 @@
-//! The inputs of derived objects, from `--derived-from` and from `FILE.inputs` sidecar files.
+//! The source objects (inputs) that a published object is derived from, given by `--derived-from` or a `FILE.inputs` file.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};

@@ -21,7 +21,7 @@ use crate::caller::Caller;
 /// The response to an operator's request to override the start-up check (the gate).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GateResponse {
-    /// Whether the gate is open now.
+    /// Whether the override took effect, so that the hub signs its log.
     pub open: bool,
     /// The operators' approvals so far.
     pub words: Vec<OperatorAttribution>,
@@ -204,7 +204,7 @@ impl OperatorActionLog {
 
     /// Writes an action to the access log. A failure is only logged, so that a full disk cannot prevent an emergency action.
     pub fn record(&self, record: OperatorActionRecord) {
-        tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "an operator's order");
+        tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "operator action");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
         if let Err(error) = self.store.policies.put_access(&entry) {
             tracing::error!(%error, "the operator action took effect, but cannot be written to the access log");
@@ -227,7 +227,7 @@ impl OperatorActionLog {
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
         if hub.id == self.log.me {
-            return Err(ServiceError::usage("that is this hub itself")
+            return Err(ServiceError::usage("you named the local hub")
                 .hint("to stop this hub's sharing, use `cresset release stop`"));
         }
         Ok(hub.clone())

@@ -1,4 +1,4 @@
-//! Requests that are answered under an account's reading policy.
+//! Lets an operator run a query as an account, and see only what policy shows that account.
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 /// `USER:FIRST:COUNT`, one range a line (subuid(5)).
 const SUBORDINATE: &str = "/etc/subuid";
 
-/// Whether nobody else can act under this id.
+/// Whether a Unix user id identifies one person, that is, it is nobody's subordinate id.
 pub(crate) fn is_person(uid: u32) -> bool {
     match std::fs::read_to_string(SUBORDINATE) {
         Ok(ranges) => !is_subordinate(&ranges, uid),

@@ -58,12 +58,12 @@ pub fn number(value: impl TemplateInteger) -> String {
     grouped
 }
 
-/// `1 hub`, `3 hubs`.
+/// Formats a count with its noun: `1 hub`, `3 hubs`.
 pub fn counted(value: impl TemplateInteger, noun: &str) -> String {
     format!("{} {noun}{}", number(value.whole()), if value.whole() == 1 { "" } else { "s" })
 }
 
-/// `+12%`, `−3%`; a dash if there was nothing before.
+/// Formats a relative change, such as `+12%`; a dash if `before` is zero.
 pub fn change(now: impl TemplateInteger, before: impl TemplateInteger) -> String {
     match (now.whole(), before.whole()) {
         (_, 0) => "–".to_owned(),
@@ -104,12 +104,12 @@ pub fn country(code: impl Display) -> String {
     cresset_cli::country::name(&code).map_or(code, str::to_owned)
 }
 
-/// With a capital first letter, and spaces for hyphens: `Digital infrastructure`.
+/// Turns an identifier into a display label: `digital-infrastructure` becomes `Digital infrastructure`.
 pub fn label(name: impl Display) -> String {
     sentence(name.to_string().replace(['-', '_'], " "))
 }
 
-/// With a capital first letter, unless it begins with a URL.
+/// Capitalises the first letter, unless the text begins with a URL.
 pub fn sentence(text: impl Display) -> String {
     let text = text.to_string();
     if text.starts_with("https://") {
@@ -143,23 +143,23 @@ pub fn date(day: u64) -> String {
     formatted(day.saturating_mul(86_400), "%Y-%m-%d")
 }
 
-/// `2026-03-01 14:05 UTC`.
+/// Formats POSIX seconds as `2026-03-01 14:05 UTC`.
 pub fn utc(seconds: impl TemplateInteger) -> String {
     formatted(seconds, "%Y-%m-%d %H:%M UTC")
 }
 
-/// RFC 3339.
+/// Formats POSIX seconds according to RFC 3339.
 pub fn iso(seconds: impl TemplateInteger) -> String {
     cresset_hub::text::time(seconds.whole())
 }
 
-/// `2 h 5 min`.
+/// Formats a duration, such as `2 h 5 min`.
 pub fn duration(seconds: impl TemplateInteger) -> String {
     let text = span(seconds.whole());
     text.trim_end_matches(" 0 min").trim_end_matches(" 0 h").to_owned()
 }
 
-/// `5 min ago`, `in 3 h`.
+/// Formats a time relative to `now`: `5 min ago`, `in 3 h`.
 pub fn relative(seconds: impl TemplateInteger, now: impl TemplateInteger) -> String {
     let then = seconds.whole();
     let now = now.whole();

@@ -15,7 +15,7 @@ pub(super) fn check(client: &ControlClient) -> Vec<Finding> {
         Vec::from_iter(waiting.map(|source| Finding::warn(CHECK, growth_finding(source), GROWTH_REMEDY)));
     findings.extend(status.withheld_by_pap.then(|| Finding::warn(CHECK, PAP_FINDING, PAP_REMEDY)));
     if findings.is_empty() && status.in_use_since.is_some() {
-        findings.push(Finding::ok(CHECK, "the lists are in use, and no values wait"));
+        findings.push(Finding::ok(CHECK, "the block lists are in use, and no values await approval"));
     }
     findings
 }

@@ -1,4 +1,4 @@
-//! Checks of the machine: daemon, clock, disk, fence and ports.
+//! Checks of the machine: daemon, clock, disk, anti-rollback fence and ports.
 
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
@@ -77,7 +77,7 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusResponse>) -> Opt
 }
 
 pub(super) fn contributions(status: &StatusResponse) -> Option<Finding> {
-    let words = || format!("{} wait for somebody here to publish or refuse them", status.contributions);
+    let words = || format!("{} contributions wait for an operator to publish or refuse them", status.contributions);
     (status.contributions > 0).then(|| Finding::warn("contributions", words(), "`cresset contribution list`"))
 }
 
@@ -132,7 +132,7 @@ pub(super) fn ports(config: &Config, running: bool) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         config.hub.network.listen.iter().map(|address| port("port", *address, running)).collect();
     if findings.is_empty() {
-        findings.push(Finding::ok("port", "none: this hub only dials"));
+        findings.push(Finding::ok("port", "none: outgoing connections only"));
     }
     findings.push(port("metrics", config.metrics.listen, running));
     findings

@@ -95,14 +95,14 @@ fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option
     let me = home.manifest().ok()?.value().hub;
     let is_out_of_reach = |hub: &&HubEntry| hub.id != me && select(&hub.endpoints, networks).is_empty();
     let hubs: Vec<&str> = roster.active_hubs().filter(is_out_of_reach).map(|hub| hub.domain.as_str()).collect();
-    const REMEDY: &str = "they have to dial this hub; `networks` in the configuration says which endpoints it dials";
+    const REMEDY: &str = "those hubs must connect to this one; `networks` in the configuration selects the endpoints that this hub dials";
     (!hubs.is_empty()).then(|| {
         let words = format!("no endpoint of {} is on {}", hubs.join(", "), networks.join(", "));
         Finding::warn("reach", words, REMEDY)
     })
 }
 
-/// Warns only about an outdated list. A missing list is fine, because the roster decides on membership.
+/// Warns if the certificate revocation list is outdated. A missing one is fine, because the roster decides on membership.
 fn revocation_list(home: &DataDir, now: UnixSeconds) -> Option<Finding> {
     const FETCH: &str = "`cresset crl import FILE` with the officers' newest list; the hub keeps working without it";
     let due = revocation::next_update(home, now)?;

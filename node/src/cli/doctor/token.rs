@@ -18,7 +18,7 @@ use cresset_token::{
 use crate::config::Config;
 use crate::key_stores::KeyStores;
 
-/// A slower signature noticeably delays publishing, because each flush signs twice.
+/// Signing time that causes a warning. It noticeably delays publishing, because each checkpoint needs two signatures.
 const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
@@ -65,7 +65,7 @@ fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -
             format!("still needed for: {}", needed.join(", ")),
             "`cresset renew` asks for keys on the new token; docs/guides/rotate.md has the steps",
         ),
-        Err(error) => Finding::fail(CHECK, error.to_string(), "leave it where it is until this works"),
+        Err(error) => Finding::fail(CHECK, error.to_string(), "keep the former token until this check passes"),
     }
 }
 

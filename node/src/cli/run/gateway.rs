@@ -1,4 +1,4 @@
-//! `cresset run --gateway`: serves HTTPS from PostgreSQL beside the writer, without a log key.
+//! `cresset run --gateway`: a read-only process that serves HTTPS from PostgreSQL alongside the hub, without a log signing key.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(super) async fn serve(
     let next = tokio::select! {
         next = signals.next(config, &domain) => Ok(next),
         never = source.follow(view, &routes, role) => match never {},
-        _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a listener ended"))),
+        _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a server task stopped unexpectedly"))),
     };
     role.send_replace(ProcessRole::Changing);
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));

@@ -68,7 +68,7 @@ fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeErr
     if is_embedded || config.console.certificate.is_some() || config.console.is_plain() {
         cresset_console::server::check(&config.console, &config.national_dir(), domain, system_clock()())?;
     }
-    // The running node holds the real address.
+    // Test on another address, because the running node is still bound to the configured one.
     let mut probe = config.national.clone();
     probe.listen = probe.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     if is_embedded || probe.certificate.is_some() {

@@ -1,4 +1,4 @@
-//! Acquiring the writer's lease on PostgreSQL, and detecting its loss.
+//! Acquires the PostgreSQL lease that makes this process the hub's only writer, and detects its loss.
 
 use std::future::IntoFuture;
 use std::os::fd::AsFd;
@@ -113,7 +113,7 @@ fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result
     }
 }
 
-/// Serves the control socket until `stop`, and leaves it open for the writer.
+/// Rejects control requests with a "standby" error until `stop`. The socket stays open for use after a takeover.
 fn refuse_requests(
     control: &UnixListener,
     role: watch::Receiver<ProcessRole>,

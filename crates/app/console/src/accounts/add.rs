@@ -78,7 +78,7 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
     }
 }
 
-/// Adds the account with its email and assets, or rolls back: a constituent without its assets would see every victim.
+/// Adds the account with its email and assets, or rolls back: without assets, a constituent would see data about all victims.
 fn add(
     admin: &AccountAdmin,
     user: u32,

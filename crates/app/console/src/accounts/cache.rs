@@ -1,4 +1,4 @@
-//! Keeps one entry for each operator between two requests, in memory only.
+//! An in-memory cache that carries one value per operator, such as an uploaded file, from one request to the next.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -116,12 +116,12 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
     is_allowed.then_some(()).ok_or_else(refuse)
 }
 
-/// An organisation without assets sees every victim, so removing the last asset requires a confirmation checkbox.
+/// Parses the asset fields. Removing the last asset needs a confirmation, because victim data is then no longer filtered.
 fn asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
     let assets = assets::read(form);
     let is_empty = assets == AssetLists::default();
     if is_empty && form.is_valid() && account.assets.is_some() && !form.has("clear", "yes") {
-        form.reject("clear", "without assets, the organisation sees every victim that policy shows it; tick the box");
+        form.reject("clear", "without assets, the organisation sees all permitted victim data; tick to confirm");
     }
     let order = if is_empty { AssetChange::Clear } else { AssetChange::Replace };
     AssetRequest { order, account: account.id.to_string(), assets }

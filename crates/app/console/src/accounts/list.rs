@@ -1,4 +1,4 @@
-//! Finds accounts. The search is posted, because names and networks must stay out of URLs.
+//! The account list and its search. Searches use POST, because names and networks must stay out of URLs.
 
 use askama::Template;
 use cresset_gateway::accounts::{AccountKind, AccountQuery};

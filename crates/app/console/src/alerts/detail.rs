@@ -21,7 +21,7 @@ const ATTACHED_MAX: usize = 10;
 struct DetailPage {
     page: Page,
     entry: AlertEntry,
-    /// `None` until somebody asks to open TLP:RED.
+    /// The alert's content; `None` for a TLP:RED alert that the viewer has not opened.
     detail: Option<AlertDetail>,
     map: Option<EuropeMap>,
     /// Paths and titles of the related objects that the viewer sees.
@@ -87,7 +87,7 @@ async fn opened(alerts: Arc<AlertService>, files: AttachmentsExtension, viewer: 
 }
 
 impl DetailPage {
-    /// `2 of 3 acknowledged`.
+    /// Summarises the recipients' acknowledgements, as in `2 of 3 acknowledged`.
     fn tally(&self) -> String {
         let receipts = self.detail.as_ref().map_or(&[][..], |detail| &detail.receipts);
         let acknowledged = receipts.iter().filter(|receipt| receipt.acknowledged.is_some()).count();

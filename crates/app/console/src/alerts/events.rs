@@ -22,7 +22,7 @@ const COUNTED_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct AlertCountEvent {
-    /// Alerts, updates and messages of other hubs.
+    /// Number of new alerts, updates and messages from other hubs.
     new: usize,
     /// Alerts whose deadline has passed.
     overdue: usize,

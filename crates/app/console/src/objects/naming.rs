@@ -10,7 +10,7 @@ use cresset_ui::text::country;
 
 use super::units::UNTITLED;
 
-/// The title of an object that is TLP:RED as a whole.
+/// The placeholder title of an object that is entirely TLP:RED.
 pub(super) const CLOSED: &str = "Opens on request";
 
 /// The newest version of an object, withdrawn or not, with its title and TLP.

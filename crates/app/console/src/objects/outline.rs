@@ -40,7 +40,7 @@ pub(super) struct ObjectPageOutline {
     pub(super) descriptions: Vec<CollapsibleText>,
     /// Topics by kind, then tags.
     pub(super) names: Vec<TopicNameList>,
-    /// The positions of the units that the page lists.
+    /// The positions of the units (separately labelled parts of the object) that the page lists.
     pub(super) listed: Vec<usize>,
 }
 

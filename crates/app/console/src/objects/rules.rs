@@ -18,7 +18,7 @@ pub(super) struct DetectionRuleView {
     pub(super) name: String,
     pub(super) tlp: Tlp,
     pub(super) meta: Vec<(String, String)>,
-    /// Addresses, names and hashes.
+    /// The addresses, names and hashes that the rule mentions.
     pub(super) values: Vec<String>,
     pub(super) source: String,
     pub(super) is_cut: bool,

@@ -1,4 +1,4 @@
-//! Units of any format as rows of a table.
+//! Shows units (the separately labelled parts of an object, such as indicators) as table rows.
 
 use std::ops::Range;
 

@@ -192,7 +192,7 @@ fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| "Invalid UUID. Each object's page shows its UUID.")
 }
 
-/// How a page shows the state of a copy.
+/// Display helpers for the state of a hub's copy of a withdrawn object.
 trait ShowCopy {
     fn tone(&self) -> StatusTone;
     fn words(&self) -> &str;
@@ -255,7 +255,7 @@ impl ShowCopy for HubReceipt {
 }
 
 trait ShowWithdrawal {
-    /// How far the recipients have complied.
+    /// Summarises how many recipients have carried out the withdrawal.
     fn progress(&self) -> (StatusTone, String);
 }
 

@@ -13,7 +13,7 @@ use crate::operations::{Operations, connection_remedy};
 struct ConnectionsPage {
     page: Page,
     connections: Vec<TargetStatus>,
-    /// Needs TLP:RED clearance, because a backlog also counts objects that the viewer may not see.
+    /// Whether to show backlog sizes. Needs TLP:RED clearance, because they also count objects hidden from the viewer.
     shows_backlog: bool,
 }
 

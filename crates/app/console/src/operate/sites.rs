@@ -1,4 +1,4 @@
-//! The sites that hubs declare for their countries. Declarations are TLP:CLEAR, so every viewer may see them.
+//! The page of sites that hubs ask others never to block. These declarations are TLP:CLEAR, so every viewer may see them.
 
 use askama::Template;
 use axum::extract::State;

@@ -55,7 +55,7 @@ impl PendingDocumentReader {
         since: UnixSeconds,
         author: Option<u32>,
     ) -> UnpublishedObject {
-        // The top byte keeps the ids of different queues, and of the gateways' drafts, apart.
+        // Put the queue kind in the top byte, so that ids cannot collide with those of other queues or of drafts.
         let number = (kind as u64 + 1) << 56 | id;
         UnpublishedObject { handle: self.access.draft(uuid, version, number, since), author }
     }
@@ -108,7 +108,7 @@ impl UnpublishedObject {
     }
 }
 
-/// The number under which the reader's actions are recorded.
+/// The numeric user id that identifies the reader's account in the record of operator actions.
 pub(super) fn user(reader: &Reader<'_>) -> u32 {
     user_number(&reader.principal().account)
 }

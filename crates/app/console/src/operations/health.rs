@@ -19,7 +19,7 @@ use cresset_protocol::membership::snapshot::RosterValidity;
 
 use super::status::{HealthCheck, HealthLevel, connection_remedy};
 
-/// A daily backup may be late by a day.
+/// Backup age that causes a warning: daily backups, plus one day of grace.
 const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
 /// Warn early enough for the officers to sign the next roster.
 const ROSTER_WARN_S: u64 = 30 * 86_400;
@@ -60,7 +60,7 @@ pub(super) fn of_connection(target: TargetStatus) -> Option<HealthCheck> {
 pub(super) fn of_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, ServiceError> {
     let warning = |finding: &str, remedy: &str| check("Block lists", HealthLevel::Warning, finding, remedy);
     let growth = (!lists.waiting().is_empty())
-        .then(|| warning("a source grew suddenly, and its new values wait for an operator", GROWTH_REMEDY));
+        .then(|| warning("a source suddenly added many values, which await an operator's approval", GROWTH_REMEDY));
     let pap = lists.pap_withholds_newest()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
     Ok(growth.into_iter().chain(pap).collect())
 }
@@ -68,7 +68,7 @@ pub(super) fn of_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, Ser
 fn signing(log: &LocalLog) -> HealthCheck {
     let remedy = "publishes are queued until signing resumes; see `cresset status`";
     match status::signing(log) {
-        SigningStatus::Open => healthy("Signing", "the log is open and signs what is published"),
+        SigningStatus::Open => healthy("Signing", "the hub is signing new log entries"),
         SigningStatus::Stopped(state) => check("Signing", HealthLevel::Fault, state, remedy),
     }
 }

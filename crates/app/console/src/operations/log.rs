@@ -63,7 +63,7 @@ impl LogReader {
         Ok((answer, leaves.collect()))
     }
 
-    /// How far a log is confirmed, as an export would show it now.
+    /// Reports how much of a log other Member States have witnessed, as an audit export would show it now.
     pub(crate) fn confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
         let log = self.logs.log_or_own(origin)?;
         let size = self.log.logs().log_size(&log)?.0;

@@ -1,4 +1,4 @@
-//! The operator's data and actions, from the services that the control API also calls.
+//! The back end of the operator pages. It calls the same services as the control API.
 //!
 //! Every method blocks. Methods that handle content take the viewer's [`Reader`] and treat hidden content as absent. The pages must
 //! check roles themselves. Actions are recorded under the person's [`user_number`].

@@ -1,4 +1,4 @@
-//! Plans that were made in the console and wait for their confirmation. They are kept in memory, with their documents.
+//! Release plans (dry runs of a publish) that await confirmation in the console. Kept in memory, with their documents.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ const LIFE_S: u64 = 8 * 3_600;
 const PLANS_MAX: usize = 100;
 const BYTES_MAX: usize = 128 << 20;
 
-/// The plans, oldest first.
+/// The release plans that await confirmation, oldest first.
 #[derive(Default)]
 pub struct PendingPlans(Mutex<Vec<Arc<PendingPlan>>>);
 
-/// A plan with everything that it was made from.
+/// A release plan with the document and options that it was made from.
 pub(crate) struct PendingPlan {
     /// The first bytes of the plan's digest. Unlike a counter, this reveals nothing about other plans.
     pub(crate) id: u64,
@@ -43,9 +43,9 @@ pub(crate) struct PendingPlan {
 pub(crate) struct PlanInput {
     pub(crate) origin: PlanOrigin,
     pub(crate) document: Vec<u8>,
-    /// Its media type, and the options that the console does not offer.
+    /// The document's media type, and the publish options that the console does not offer.
     pub(crate) query: PublishQuery,
-    /// Whether its MISP distribution may be overridden.
+    /// Whether the operator may widen the document's MISP distribution.
     pub(crate) may_widen: bool,
     /// Notes on the parts of the file that were skipped.
     pub(crate) notes: Vec<String>,

@@ -188,7 +188,7 @@ impl ConsoleReleasePlanner {
         let reviews = &self.queues.reviews;
         let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
         let (document, notes) = if role.is_some() || signs.is_some() {
-            // A request takes only one answer. If the operator gave both, the role is asked for again later.
+            // A request takes one answer: the one on restriction hints in text wins, and the role is asked for later.
             let role = role.filter(|_| signs.is_none());
             let false_alarm = signs.as_deref() == Some("false-alarm");
             let reason = REASON.to_owned();
@@ -198,7 +198,7 @@ impl ConsoleReleasePlanner {
                 ReviewAnswerRequest { id, reason, label, distribution: None, role, false_alarm, units, document: true };
             let answered = block_on(reviews.answer_case(caller(reader), answer))?;
             let change = Some(answered.at_the_source).filter(|change| !change.is_empty());
-            let note = change.map(|change| format!("at the source, {change}, so that later versions have the answer"));
+            let note = change.map(|change| format!("at the source, {change}, so that later versions need no review"));
             (answered.document.unwrap_or_default().into_bytes(), Vec::from_iter(note))
         } else {
             (reviews.document(number)?, Vec::new())
@@ -339,7 +339,7 @@ fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
     (query, [plan.file.as_slice(), &plan.input.document].concat())
 }
 
-/// A sentence for each affected object that the reader may know of.
+/// Describes how the release changes other stored objects, omitting those hidden from the reader.
 fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<Vec<String>, ServiceError> {
     let is_visible = |uuid: &str| -> Result<bool, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
@@ -369,7 +369,7 @@ fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<Stri
         format!("{} is {}: it is shared as context, but left out of block lists", guarded.value, guarded.reason)
     }));
     warnings.extend(object.earlier.iter().map(|earlier| {
-        format!("{} get nothing of this version, and hold version {}", earlier.hubs.join(", "), earlier.version)
+        format!("{} will not get this version, but have version {}", earlier.hubs.join(", "), earlier.version)
     }));
     warnings
 }

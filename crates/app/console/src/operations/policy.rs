@@ -25,7 +25,7 @@ pub(crate) struct PolicyInForce {
     pub(crate) rules: Vec<Arc<Rule>>,
     /// The policy error that currently blocks all releases, if any.
     pub(crate) fault: Option<String>,
-    /// Every change, the newest first.
+    /// All policy changes, newest first.
     pub(crate) history: Vec<PolicyChange>,
 }
 

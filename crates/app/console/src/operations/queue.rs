@@ -1,4 +1,4 @@
-//! The review queue, contributions, plans and publishes on hold as one list.
+//! Merges everything that awaits a decision into one list: review cases, contributions, release plans and delayed publishes.
 
 use std::sync::Arc;
 
@@ -187,7 +187,7 @@ impl DecisionQueues {
             QueuePayload::Contribution(one) => (one.organisation.clone(), format!("submitted by {}", one.account)),
             QueuePayload::Hold(held) => {
                 let by = held.publisher.map(|user| user_name(&self.documents.accounts, user)).unwrap_or_default();
-                let reason = if held.refused.is_some() { "it did not go out" } else { "goes out unless it is undone" };
+                let reason = if held.refused.is_some() { "could not be sent" } else { "will be sent unless cancelled" };
                 (by, reason.to_owned())
             }
         };

@@ -19,7 +19,7 @@ pub(crate) enum DocumentSource {
         /// The source objects, all of which the reader has seen.
         inputs: DerivationInputs,
     },
-    /// A review case of this hub.
+    /// One of this hub's own objects that is held for review.
     Review {
         id: u64,
         /// The role of the identifiers in question: `attacker`, `victim` or `bystander`.
@@ -85,7 +85,7 @@ pub(crate) struct PlannedObject {
     /// The whole object. [`UnitGroupDecision::units`] indexes into its units.
     pub(crate) view: AuthorisedView,
     pub(crate) hubs: Vec<HubPlan>,
-    /// Why no hub gets anything.
+    /// If no hub receives any part of the object, the reason.
     pub(crate) not_released: Option<String>,
     pub(crate) warnings: Vec<String>,
 }

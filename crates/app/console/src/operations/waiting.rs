@@ -1,4 +1,4 @@
-//! Items that await a person's decision: reviews, contributions, plans and held publishes.
+//! Items that await a person's decision: review cases, contributions, release plans and delayed publishes.
 
 use cresset_hub::access::AuthorisedView;
 use cresset_protocol::ids::UnixSeconds;
@@ -10,13 +10,13 @@ use super::release::ReleaseOptions;
 pub(crate) enum PendingKind {
     /// An object from another hub that was held for review on arrival.
     Received,
-    /// An object of this hub with an open question.
+    /// An object of this hub that is held for review, for example because its label is unclear.
     Review,
     /// A document that an account submitted.
     Contribution,
     /// A plan that was made in the console and is not released yet.
     Plan,
-    /// A publish in its hold window.
+    /// A delayed publish that can still be cancelled.
     Hold,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct PendingDetails {
     pub(crate) summary: PendingSummary,
     /// The document's first object.
     pub(crate) view: AuthorisedView,
-    /// What the owner has to answer before it can be released.
+    /// The questions that a reviewer must answer before the item can be released.
     pub(crate) questions: Vec<OpenQuestionKind>,
     /// The original recipients and options.
     pub(crate) terms: ReleaseOptions,
@@ -90,7 +90,7 @@ pub(crate) struct PendingDetails {
     pub(crate) replaces: Vec<String>,
 }
 
-/// An open question about an object of this hub.
+/// What a reviewer must clarify before one of this hub's objects can be released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenQuestionKind {
     /// Which TLP applies to the object.

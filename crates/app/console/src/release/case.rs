@@ -1,4 +1,4 @@
-//! A review case, a contribution or a publish on hold, with what can be decided about it.
+//! The decision page for a review case, a contribution or a delayed publish.
 
 use askama::Template;
 use cresset_api::output::abridged;
@@ -12,9 +12,9 @@ use crate::operations::{OpenQuestionKind, PendingDetails, PendingKind, PendingSu
 
 const REPLACED_MAX: usize = 10;
 const ROLES: [(&str, &str); 4] =
-    [("", "Leave it open"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
+    [("", "Not answered"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
 const SIGNS: [(&str, &str); 6] = [
-    ("", "Leave it open"),
+    ("", "Not answered"),
     ("false-alarm", "Nothing: a false alarm"),
     ("green", "TLP:GREEN"),
     ("amber", "TLP:AMBER"),

@@ -1,4 +1,4 @@
-//! The page of one waiting item, and the actions that its forms ask for.
+//! The page of one item that awaits a decision, and the handlers of its forms.
 
 use askama::Template;
 use axum::extract::{Path, State};

@@ -12,7 +12,7 @@ use crate::operations::{HubPlan, PlannedObject, UnitGroupDecision};
 pub(super) struct PlanMatrix {
     /// The objects that have units on this page.
     pub(super) sections: Vec<PlanMatrixSection>,
-    /// The reasons of the whole plan, so that their numbers are the same on every page.
+    /// The deciding rules of the whole plan, so that their footnote numbers are the same on every page.
     pub(super) reasons: Vec<PlanMatrixReason>,
     /// Names of the hubs that receive at least one unit anywhere in the plan.
     pub(super) recipients: Vec<String>,

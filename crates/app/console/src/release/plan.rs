@@ -1,4 +1,4 @@
-//! A plan: the dry run, who has approved it, and its confirmation.
+//! The page on which a release plan (the result of a dry run) is read, approved and confirmed.
 
 use askama::Template;
 use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};

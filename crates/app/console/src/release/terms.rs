@@ -15,7 +15,7 @@ const LABELS: [(&str, &str); 6] = [
 ];
 const HOLDS: [(&str, &str); 4] = [("", "This hub's default"), ("0", "None"), ("300", "5 minutes"), ("3600", "1 hour")];
 
-/// The field `choices` of templates that include `release/terms.html`.
+/// The options of the release form. Templates that include `release/terms.html` keep them in a field named `choices`.
 pub(super) struct ReleaseFormChoices {
     pub(super) hubs: Vec<(String, String)>,
     pub(super) groups: Vec<(String, String)>,
@@ -57,7 +57,7 @@ pub(super) fn read(form: &mut FormFields) -> ReleaseOptions {
     }
 }
 
-/// Fills the fields in, unless they were just submitted.
+/// Prefills the form with `terms`, unless the user has just submitted these fields.
 pub(super) fn fill_in(form: FormFields, terms: &ReleaseOptions) -> FormFields {
     if form.has("action", "plan") {
         return form;

@@ -40,7 +40,7 @@ struct SituationPage {
     marking: Tlp,
     /// The most severe first; exercises last.
     warnings: Vec<AlertEntry>,
-    /// Open TLP:RED alerts, which are left out.
+    /// Number of open TLP:RED alerts, which the page does not list.
     closed: usize,
     map: EuropeMap,
     /// `None` while the statistics are first being computed.

@@ -15,7 +15,7 @@ use super::lists::url;
 /// Maximum number of rows in a ranking. The last row sums up the remainder.
 const ROWS_MAX: usize = 7;
 const SERIES_MAX: usize = 6;
-/// Bursts that fit on the printed page.
+/// Maximum number of activity spikes shown, so that the page prints on one sheet.
 const BURSTS_MAX: usize = 4;
 
 pub(super) struct Trends {

@@ -1,4 +1,4 @@
-//! When each person last looked at the situation.
+//! Tracks when each person last visited the situation page.
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AccountId;

@@ -91,7 +91,7 @@ fn import(client: &ControlClient, paths: &[PathBuf], terms: &BenignEntryArgument
         let found = if path.is_dir() { list_files(path) } else { Ok(vec![path.clone()]) };
         let found = found.map_err(|source| CommandError::file(path, source))?;
         if found.is_empty() {
-            let source = std::io::Error::new(std::io::ErrorKind::NotFound, "it has no NAME.json or NAME/list.json");
+            let source = std::io::Error::new(std::io::ErrorKind::NotFound, "no NAME.json or NAME/list.json found");
             return Err(CommandError::file(path, source));
         }
         lists.extend(found);
@@ -128,7 +128,7 @@ fn is_fault_of_list(error: &CommandError) -> bool {
 
 fn in_force(answer: &BenignResponse) -> String {
     let mut text = match answer.entries.is_empty() {
-        true => "Operators have added nothing. The built-in data and the consortium's own names apply.\n".to_owned(),
+        true => "No benign values were added. The built-in ones and the consortium's own names apply.\n".to_owned(),
         false => table(&answer.entries),
     };
     for name in &answer.configured_lists {

@@ -17,14 +17,14 @@ pub struct ContactEntry {
     /// E-mail addresses.
     #[serde(default)]
     pub emails: Vec<String>,
-    /// For example `24/7`.
+    /// Hours of availability, for example `24/7`.
     pub hours: String,
-    /// ISO 639, lower-case.
+    /// Spoken languages, as lower-case ISO 639 codes.
     #[serde(default)]
     pub languages: Vec<String>,
 }
 
-/// `GET /v1/contacts`
+/// The response of `GET /v1/contacts`: the duty contacts of all hubs.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ContactsResponse {
     /// All hubs whose contacts are stored here, including this hub.
@@ -46,7 +46,7 @@ pub struct HubContacts {
     pub contacts: Vec<ContactEntry>,
 }
 
-/// `POST /v1/contacts`
+/// The body of `POST /v1/contacts`: a change to this hub's duty contacts.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ContactsRequest {
@@ -61,7 +61,7 @@ pub enum ContactsRequest {
     Erase,
 }
 
-/// `GET /v1/contacts/copy?to=`
+/// The query of `GET /v1/contacts/copy`, which exports the contacts for an associate member.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ContactCopyQuery {

@@ -37,9 +37,9 @@ use crate::review::cases::value;
 pub struct ContributionService {
     pub(super) log: Arc<LocalLog>,
     pub(super) publisher: Arc<Publisher>,
-    /// MISP events.
+    /// The queue of contributed MISP events.
     pub(super) contributions: Arc<Contributions>,
-    /// All other formats. Ids are unique across both queues.
+    /// The queue of contributions in other formats. Ids are unique across both queues.
     pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) orders: OperatorActionLog,
 }

@@ -4,12 +4,12 @@ use cresset_hub::publish::response::UnitLabel;
 use cresset_misp::contributions::ContributionSummary;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/contributions/{id}`.
+/// A submitted document that awaits an operator's decision (`GET /v1/contributions/{id}`).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ContributionResponse {
     /// The contribution's metadata.
     pub summary: ContributionSummary,
-    /// Its units, marked as they would be for a release.
+    /// The document's units (its separately labelled parts), with the markings that a release would use.
     pub units: Vec<ContributedUnit>,
     /// The document.
     pub native: String,

@@ -36,7 +36,7 @@ fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
     }
 }
 
-/// Writes a backup. It omits the fence (the record of the last signed checkpoint), by which a hub detects that it was restored.
+/// Writes a backup. It omits the anti-rollback fence (the last signed checkpoint), by which a hub detects that it was restored.
 pub fn back_up(
     store: &Store,
     data_dir: &DataDir,
@@ -75,13 +75,13 @@ pub fn back_up(
             copy.display()
         )
     }));
-    // Fail only now, so that the suppression list is copied even if the attachments do not fit on the disk.
+    // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let copied = copied?;
     let made = answer(directory, &name, &manifest, new_bytes + copied.new_bytes);
     Ok(BackupResponse { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
 }
 
-/// Warns which actions the operator must repeat if the journal is lost. Call it before the hub starts and creates a new journal.
+/// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
 pub fn journal_warning(fence_dir: &Path) -> Option<String> {
     (!journal::has_survived(fence_dir)).then(|| {
         format!(
@@ -129,7 +129,7 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
         warnings.push(format!("kept as found on this disk, not taken from the backup: {}", restored.kept.join(", ")));
     }
     warnings.extend(restored.replaced_keys.iter().map(|path| {
-        format!("erase/ lacked keys of the backup and was moved to {}; delete that when all is well", path.display())
+        format!("erase/ lacked data keys of the backup and is now {}; delete that once the hub works", path.display())
     }));
     warnings.extend(restored.faulty_key_files.iter().map(|path| {
         format!("{} is missing or damaged; `cresset log fsck` shows which objects cannot be read", path.display())

@@ -89,9 +89,9 @@ pub fn backup(answer: &BackupResponse) -> String {
 /// Renders the result of a restore, with the next steps.
 pub fn restored(answer: &BackupResponse, fenced: bool) -> String {
     let fence = if fenced {
-        "The fence on this machine is newer than the backup, so the node knows that it was restored"
+        "The anti-rollback fence on this machine is newer than the backup, so the node knows that it was restored"
     } else {
-        "There is no fence, so the node assumes that it was restored"
+        "There is no anti-rollback fence, so the node assumes that it was restored"
     };
     let rolled_back = answer.rolled_back.iter().map(|note| format!("  - {note}\n")).collect::<Vec<_>>().concat();
     format!(

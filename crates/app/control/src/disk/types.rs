@@ -23,13 +23,13 @@ pub struct FsckState {
 /// The result of a store check.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FsckResponse {
-    /// Leaves hashed.
+    /// Number of log leaves whose hashes were checked.
     pub leaves: u64,
-    /// Signed heads compared with the tree.
+    /// Number of signed checkpoints checked against the Merkle tree.
     pub heads: u64,
-    /// Openings compared with their leaves.
+    /// Number of commitment openings (the records behind log leaves) checked.
     pub openings: u64,
-    /// Envelopes compared with their headers.
+    /// Number of encrypted envelopes checked against their headers.
     pub envelopes: u64,
     /// Objects checked.
     pub objects: u64,
@@ -52,13 +52,13 @@ pub const ATTACHMENT_PART: &str = "attachment";
 /// A problem found in the store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FsckFinding {
-    /// Origin of the log that it belongs to.
+    /// Origin line (name) of the affected log.
     pub log: Option<String>,
     /// The affected part of the store, such as `leaves`, `tiles` or `envelopes`.
     pub part: String,
-    /// First leaf that it concerns.
+    /// Index of the first affected leaf.
     pub first: Option<u64>,
-    /// End of the leaves that it concerns, exclusive.
+    /// Index after the last affected leaf.
     pub end: Option<u64>,
     /// `unreadable`, `missing` or `wrong`.
     pub fault: String,

@@ -169,7 +169,7 @@ impl ValidatedFiles {
         }
         let cause = "it cannot be in one plan with the other files";
         match self.files.iter().zip(self.files.iter().skip(1)).find(|(one, next)| !joins(one, next)) {
-            Some((_, other)) => Err(CommandError::input(&other.path, cause, "plan it by itself")),
+            Some((_, other)) => Err(CommandError::input(&other.path, cause, "make a separate plan for this file")),
             None => Ok(0..self.files.len()),
         }
     }
@@ -232,7 +232,7 @@ impl ValidatedFiles {
         self.files.get(file)?.media_type
     }
 
-    /// The inputs listed in a file's sidecar file. All files of a batch have the same inputs.
+    /// The source objects that a file is derived from, per its sidecar file. They are the same for all files of a batch.
     pub(crate) fn inputs(&self, file: usize) -> Option<&DerivationInputs> {
         self.files.get(file)?.inputs.as_ref()
     }

@@ -1,4 +1,4 @@
-//! Explains which units of an object a hub receives, and why.
+//! Explains which units (separately labelled parts) of an object a hub receives, and why.
 
 pub(crate) mod reasons;
 pub mod text;

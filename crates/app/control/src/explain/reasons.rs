@@ -94,7 +94,7 @@ impl Explainer {
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_text)?.clone();
         if hub.id == control.log.me {
-            return Err(ServiceError::usage("that is this hub itself: name another hub"));
+            return Err(ServiceError::usage("you named the local hub; name another hub"));
         }
         Ok(ExplainedRecipient { control, snapshot, hub })
     }
@@ -126,7 +126,7 @@ impl ExplainedRecipient {
         let decided = self.decided(published);
         let labels = labels(&published.units);
         let Some(&(newest, newest_at)) = decided.first() else {
-            return Err(ServiceError::not_found("a decision on that hub, which was not a member then,"));
+            return Err(ServiceError::not_found("a release decision for that hub, which was not a member then,"));
         };
         let mut open: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
         let mut answers = Vec::new();
@@ -202,7 +202,7 @@ impl ExplainedRecipient {
         Ok(ExplainedObject { published: given.is_some(), ..object(table, &labels, answers) })
     }
 
-    /// A change as the end of "it would get this if ...".
+    /// Describes a suggested change, to complete the sentence "the hub would get this if ...".
     fn words(&self, change: &SuggestedChange) -> String {
         let country = self.hub.country;
         match change {

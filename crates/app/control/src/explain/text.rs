@@ -56,7 +56,7 @@ fn heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
     format!("{hub} {verb} {} of {} units of {uuid} version {version}\n", object.released, object.units)
 }
 
-/// `#0 container event, #1-3 attribute ip-dst; TLP:GREEN`.
+/// Describes a group of units, as in `#0 container event, #1-3 attribute ip-dst; TLP:GREEN`.
 fn units(one: &ExplainedUnits) -> String {
     let by_label = alike(one.units.iter().map(|unit| (unit.label.as_str(), unit.position)));
     let labels: Vec<String> =

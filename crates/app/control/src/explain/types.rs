@@ -11,20 +11,20 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExplainQuery {
-    /// Country, domain or hexadecimal id.
+    /// The recipient hub, by country, domain or hexadecimal id.
     pub hub: String,
     /// UUID of an object that this hub published.
     pub object: Option<String>,
-    /// As for `publish`.
+    /// The document's media type.
     pub media_type: Option<String>,
-    /// As for `publish`.
+    /// Recipient sharing groups, as in `publish --group`.
     pub group: Option<String>,
-    /// As for `publish`.
+    /// Recipient hubs, as in `publish --to`.
     pub to: Option<String>,
-    /// As for `publish`.
+    /// Send only to the named recipients, as in `publish --only`.
     #[serde(default)]
     pub only: bool,
-    /// As for `publish`.
+    /// Delivery priority, as in `publish --lane`.
     #[serde(default)]
     pub lane: Lane,
 }
@@ -65,7 +65,7 @@ pub struct ExplainedObject {
     pub uuid: String,
     /// Version.
     pub version: u64,
-    /// Units in it.
+    /// Number of units in the object.
     pub units: usize,
     /// Units that the hub has, or would get.
     pub released: usize,
@@ -93,7 +93,7 @@ pub struct ExplainedUnits {
     pub ways: Vec<Vec<String>>,
 }
 
-/// A rule that decided.
+/// A policy rule that contributed to a release decision.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExplainedRule {
     /// Its id.

@@ -1,4 +1,4 @@
-//! How far a log is confirmed, by the rule that `cresset-audit` applies.
+//! How much of a log is confirmed (recorded by other Member States in their own logs), by the rule of `cresset-audit`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub struct LogConfirmation {
     /// Other Member States with an active hub.
     pub of: usize,
-    /// How many of them are a majority. Absent if there are fewer than three; one confirmation then counts.
+    /// The number of states that make a majority. Absent if there are fewer than three; one confirmation then suffices.
     pub majority: Option<usize>,
     /// The leaves before this index are confirmed.
     pub confirmed_size: u64,
@@ -24,7 +24,7 @@ pub struct LogConfirmation {
     pub confirmed_until: Option<u64>,
     /// The first leaf that needs a confirmation and lacks it. The hubs' periodic leaves need none.
     pub first_unconfirmed: Option<u64>,
-    /// The Member States that have not confirmed that leaf.
+    /// The Member States that have not confirmed the leaf `first_unconfirmed`.
     pub missing: Vec<String>,
 }
 

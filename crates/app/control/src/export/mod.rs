@@ -193,7 +193,7 @@ impl AuditExportService {
         Ok(TitlesFile::of(&access, objects, wanted)?)
     }
 
-    /// Selects what the bundle contains. Backups kept for other hubs cannot be filtered, so only a full bundle has them.
+    /// Selects the audit bundle's content. Backups kept for other hubs cannot be filtered, so only a full bundle has them.
     fn scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
         let LifecycleService { membership, log, .. } = &*self.lifecycle;
         let has_auditor =

@@ -1,4 +1,4 @@
-//! The roster chains of the partners that this hub imports from, by which an auditor verifies origins.
+//! Adds the rosters of partner consortia to an audit bundle, so that an auditor can verify where imported objects came from.
 
 use std::collections::BTreeMap;
 

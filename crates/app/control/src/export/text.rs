@@ -18,7 +18,7 @@ pub fn export(answer: &ExportResponse) -> String {
     let warnings = cresset_api::output::warnings(&answer.warnings);
     let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explanation).collect();
     notes.extend(answer.titles.map(|count| {
-        format!("Titles in the bundle: {count}. Protect it like their markings; a later erasure does not reach it.")
+        format!("Titles in the bundle: {count}. Protect the bundle as their TLP labels require; later erasures do not apply to it.")
     }));
     let notes: String = notes.iter().flat_map(|note| wrap(note, COLUMNS)).map(|line| line + "\n").collect();
     format!("Wrote {} leaves in {} files to {directory}{signed}\n{notes}{warnings}", answer.leaves, answer.files)

@@ -8,7 +8,7 @@ use super::confirmation::LogConfirmation;
 pub const WAIT_S_MAX: u64 = 300;
 
 cresset_hub::states! {
-    /// Which titles go into a bundle.
+    /// Which object titles an audit bundle includes.
     TitleSelection {
         /// All but those that are TLP:RED.
         WithoutRed = "without-red",
@@ -53,7 +53,7 @@ pub struct ExportResponse {
     pub directory: String,
     /// Files written.
     pub files: u64,
-    /// Leaves, own and mirrored.
+    /// Number of exported leaves, from this hub's log and its mirrors of other logs.
     pub leaves: u64,
     /// Whether the hub signed the bundle.
     #[serde(default)]
@@ -61,7 +61,7 @@ pub struct ExportResponse {
     /// What the bundle lacks, and why.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// How far the bundle shows the exported log as confirmed.
+    /// How much of the exported log other Member States have witnessed.
     #[serde(default)]
     pub confirmation: Option<LogConfirmation>,
     /// Titles in the bundle; absent if none were asked for.

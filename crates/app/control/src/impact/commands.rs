@@ -61,7 +61,7 @@ pub(crate) fn gaps(answer: &ImpactResponse) -> String {
     let mut text = String::new();
     if answer.waiting > 0 {
         text.push_str(&format!(
-            "{} deliveries still wait for it; `cresset peer block {}` keeps them here.\n",
+            "{} deliveries to that hub are still queued; `cresset peer block {}` stops them.\n",
             answer.waiting, answer.country
         ));
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct ImpactQuery {
     /// Country, domain or hexadecimal id.
     pub hub: String,
-    /// POSIX seconds.
+    /// Start of the period, in POSIX seconds.
     #[serde(default)]
     pub since: u64,
 }
@@ -41,7 +41,7 @@ pub struct ImpactClass {
     pub tlp: String,
     /// Whom the units may identify: `victim`, `bystander`, `unknown`, or `none` if nobody needs protection.
     pub personal: String,
-    /// Units.
+    /// Number of released units in this class.
     pub units: u64,
     /// Number of releases that contain such units.
     pub releases: u64,
@@ -54,18 +54,18 @@ pub struct ImpactRelease {
     pub uuid: String,
     /// Version.
     pub version: u64,
-    /// POSIX seconds.
+    /// Time of the release, in POSIX seconds.
     pub at: u64,
     /// Origin of the log that holds the decision.
     pub origin: String,
-    /// Leaf of the decision.
+    /// Index of the log leaf that records the release decision.
     pub index: u64,
     /// Units that the hub got.
     pub units: u64,
     /// Number of units per TLP label.
     pub markings: BTreeMap<String, u64>,
-    /// Strictest TLP among them.
+    /// Strictest TLP among the released units.
     pub tlp: String,
-    /// Strictest personal-data class among them.
+    /// Strictest personal-data class among the released units.
     pub personal: String,
 }

@@ -86,8 +86,8 @@ fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
     table.row([&answer.envelopes.to_string(), "encrypted envelopes that it keeps for others to fetch"]);
     table.row([&answer.backups.to_string(), "encrypted backups that it keeps for other hubs"]);
     table.row([&answer.contacts.to_string(), "contact lists of other hubs"]);
-    table.row([&answer.audience_keys.to_string(), "keys of other hubs' audiences"]);
-    table.row([&answer.encryption_keys.to_string(), "encryption keys of its own, with which others reach it"]);
+    table.row([&answer.audience_keys.to_string(), "group decryption keys received from other hubs"]);
+    table.row([&answer.encryption_keys.to_string(), "of its own keys for decrypting what other hubs send"]);
     let kept: String = holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect();
     let nothing = "  nothing: use --hold for objects that you are legally required to keep\n";
     let kept = if kept.is_empty() { nothing } else { &kept };
@@ -112,7 +112,7 @@ fn farewell(answer: &LeavingResponse, arguments: &LeaveArguments) -> String {
     let file = arguments.out.as_ref().map_or("the file that --out writes".to_owned(), |out| out.display().to_string());
     let last = answer.closed.as_ref().map_or(0, |closed| closed.index);
     let kept = match answer.holds.len() {
-        0 => "Nothing of other hubs is left here.".to_owned(),
+        0 => "No data of other hubs is left here.".to_owned(),
         some => format!("Only {some} objects of other hubs remain here, on the legal grounds recorded in the log."),
     };
     format!(

@@ -59,9 +59,7 @@ async fn leave(State(control): State<DepartureService>, caller: Caller, body: Bo
     }
     let domain = control.log.origin.domain();
     if request.confirm != domain {
-        return Err(
-            ServiceError::usage(format!("this hub is `{domain}`, and `{}` was confirmed", request.confirm)).into()
-        );
+        return Err(ServiceError::usage(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into());
     }
     control.can_leave()?;
     let reason = reason_of(request.reason)?;

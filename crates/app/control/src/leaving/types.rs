@@ -22,7 +22,7 @@ pub struct LeavingRequest {
 pub struct RetainedObject {
     /// UUID.
     pub object: String,
-    /// The ground, as the log states it.
+    /// The legal ground for keeping the object, as recorded in the log.
     pub ground: String,
 }
 
@@ -38,17 +38,17 @@ pub struct LeavingResponse {
     pub objects: Vec<HubObjectCount>,
     /// What is kept on legal grounds.
     pub holds: Vec<RetainedObject>,
-    /// Encrypted envelopes of others.
+    /// Number of other hubs' encrypted envelopes still stored.
     pub envelopes: u64,
-    /// Backups that are kept for others.
+    /// Number of backups still stored for other hubs.
     pub backups: u64,
     /// Number of other hubs whose contacts are stored.
     pub contacts: u64,
-    /// Audience keys of others.
+    /// Number of other hubs' audience keys (shared by a group of recipients) still stored.
     pub audience_keys: u64,
     /// This hub's own encryption keys.
     pub encryption_keys: u64,
-    /// Own deliveries that have not arrived.
+    /// Number of this hub's outgoing deliveries that are still pending.
     pub deliveries: u64,
     /// The problem that blocks progress, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]

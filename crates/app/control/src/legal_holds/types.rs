@@ -37,6 +37,6 @@ pub struct LegalHoldsResponse {
 pub struct LegalHoldResponse {
     pub object: String,
     pub ground: String,
-    /// POSIX seconds.
+    /// When the legal hold was placed, in POSIX seconds.
     pub since: u64,
 }

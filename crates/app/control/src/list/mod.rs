@@ -32,7 +32,7 @@ const FEED_PAGE: usize = 256;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ListQuery {
-    /// POSIX seconds.
+    /// Only objects stored since this time, in POSIX seconds.
     since: Option<u64>,
     from: Option<String>,
     tlp: Option<String>,
@@ -58,7 +58,7 @@ struct ObjectListFilter {
     since: u64,
     origins: Option<OriginFilter>,
     tlps: Option<Vec<Tlp>>,
-    /// In lower case.
+    /// The required tag, in lower case.
     tag: Option<String>,
     media_type: Option<String>,
     limit: usize,

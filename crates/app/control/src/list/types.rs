@@ -41,7 +41,7 @@ pub struct ListedObject {
     /// Country and domain of the hub that published it; empty if the roster no longer has that hub.
     pub country: String,
     pub domain: String,
-    /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
+    /// For an object from another consortium: its origin, as `COUNTRY in PARTNER`. `country` is then the importing hub's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// The strictest label among its units; empty once it is erased.
@@ -49,10 +49,10 @@ pub struct ListedObject {
     /// Short name of its media type.
     pub format: String,
     pub media_type: String,
-    /// POSIX seconds.
+    /// When this hub stored the object, in POSIX seconds.
     pub stored_at: u64,
     pub units: u64,
-    /// Shortened; `None` if the object is removed or cannot be read.
+    /// The shortened title; `None` if the object is removed or cannot be read.
     pub title: Option<String>,
     /// Whether it has exercise data; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

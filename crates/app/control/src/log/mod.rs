@@ -132,7 +132,7 @@ impl LogQueryService {
         }
     }
 
-    /// Finds the other Member States that have confirmed a leaf in their HEADS leaves.
+    /// Finds the other Member States that have witnessed a leaf, by recording a checkpoint that covers it in their own logs.
     pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
         let log = LogConfirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
 
@@ -169,7 +169,7 @@ impl LogQueryService {
         hub.current_log().map(|log| log.id).ok_or_else(|| ServiceError::not_found("the hub's log"))
     }
 
-    /// Proves that a leaf is under the newest signed head that covers it.
+    /// Builds a leaf's inclusion proof against the newest signed checkpoint that covers it.
     pub fn proof(&self, query: ProofQuery) -> Result<ProofResponse, ServiceError> {
         let log = self.log_or_own(query.origin.as_deref())?;
         let store = &self.store;
@@ -177,7 +177,7 @@ impl LogQueryService {
         let tree = store.logs.tree(&log)?;
         let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {
-            ServiceError::not_found("a signed head over that leaf")
+            ServiceError::not_found("a signed checkpoint that covers that leaf")
                 .hint("`cresset log` shows how far the log is signed")
         })?;
         let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity)?;
@@ -190,6 +190,6 @@ impl LogQueryService {
     pub(super) fn proven(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
         let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
         let opening = self.store.logs.entry(&self.log.id, index)?.opening;
-        Ok((opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?, proof))
+        Ok((opening.ok_or_else(|| ServiceError::internal("the leaf's commitment opening is missing"))?, proof))
     }
 }

@@ -3,7 +3,7 @@
 use cresset_hub::log::anchoring::AnchoringLevel;
 use serde::{Deserialize, Serialize};
 
-/// How far a leaf is signed and confirmed.
+/// Whether a log leaf is signed, and which other Member States have witnessed it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Anchoring {
     /// The level.
@@ -35,7 +35,7 @@ pub struct LogEntriesResponse {
     pub log_id: String,
     /// Number of leaves stored here.
     pub size: u64,
-    /// Hexadecimal root of that size.
+    /// The Merkle root at `size` leaves, in hexadecimal.
     pub root: String,
     /// The newest signed checkpoint.
     pub note: Option<String>,
@@ -48,22 +48,22 @@ pub struct LogEntriesResponse {
 pub struct LeafResponse {
     /// Index.
     pub index: u64,
-    /// `PUBLISH`, `PRIVATE`...
+    /// The leaf kind, such as `PUBLISH` or `PRIVATE`.
     pub kind: String,
-    /// POSIX seconds by the origin's clock.
+    /// POSIX seconds, by the clock of the hub that writes the log.
     pub time: u64,
-    /// Whether it went on the URGENT lane.
+    /// Whether the leaf was sent with urgent priority.
     pub urgent: bool,
     /// Hexadecimal leaf hash.
     pub leaf_hash: String,
-    /// A human-readable summary of the opening, if this hub has it. Never contains a payload.
+    /// A summary of the record that the leaf commits to, if this hub has it. Never contains a payload.
     pub summary: Option<String>,
 }
 
 /// `GET /v1/evidence`: logs that signed two histories.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EvidenceResponse {
-    /// By log and size.
+    /// The fork proofs, sorted by log and size.
     pub evidence: Vec<EvidenceItem>,
 }
 

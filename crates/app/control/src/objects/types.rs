@@ -24,19 +24,19 @@ pub struct ObjectSummary {
     pub uuid: String,
     /// Version.
     pub version: u64,
-    /// Origin of the log that owns it.
+    /// Origin line (name) of the publisher's log.
     pub origin: String,
     /// Country of the owner.
     pub country: String,
-    /// Units that this hub holds.
+    /// Number of the object's units (separately labelled parts) stored here.
     pub units: usize,
-    /// Strictest TLP among them.
+    /// Strictest TLP among those units.
     pub tlp: String,
     /// Media type.
     pub media_type: String,
     /// When it was stored, POSIX seconds.
     pub stored_at: u64,
-    /// Its PUBLISH leaf.
+    /// The log leaf that records the object's publication.
     pub leaf: LeafPosition,
 }
 
@@ -59,14 +59,14 @@ pub struct ObjectResponse {
     pub units: Vec<UnitLabel>,
     /// The native document rebuilt from what this hub holds.
     pub native: serde_json::Value,
-    /// Anchoring level of its leaf.
+    /// Whether the object's log leaf is signed, and witnessed by other hubs.
     pub anchoring: Anchoring,
     /// Whether the leaf's inclusion in the owner's log was verified for this response.
     pub included: bool,
     /// The objects that it is derived from. For another hub's object, only those that the owner disclosed to this hub.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub derived_from: Vec<ObjectInput>,
-    /// Where it comes from, if it came by transfer. The summary then names the hub that imported it.
+    /// The origin of an object imported from another consortium. The summary then names the hub that imported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transferred: Option<TransferOrigin>,
 }

@@ -40,7 +40,7 @@ pub(crate) fn history(answer: &PolicyHistoryResponse) -> String {
         let above: Vec<String> = change.bundles.iter().skip(1).map(name).collect();
         let above = if above.is_empty() { "nothing".to_owned() } else { above.join(", ") };
         let by = change.by.as_ref().map(|by| format!("user {}: {}", by.uid, by.reason));
-        table.row([&from, &time(change.at), &above, by.as_deref().unwrap_or("the roster, or another program")]);
+        table.row([&from, &time(change.at), &above, by.as_deref().unwrap_or("a roster or software update")]);
     }
     table.render()
 }

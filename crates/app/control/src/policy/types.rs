@@ -13,7 +13,7 @@ pub struct ImportedPolicy {
     pub version: u64,
     /// Its digest.
     pub digest: String,
-    /// Whether the roster names it.
+    /// Whether the current roster refers to this policy bundle, which puts it in force.
     pub agreed: bool,
 }
 
@@ -32,7 +32,7 @@ pub struct PolicyResponse {
     pub second_word_until: Option<u64>,
 }
 
-/// A bundle with its policies.
+/// A policy bundle with its Cedar source.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleText {
     /// The bundle's digest and name.

@@ -133,7 +133,7 @@ pub fn run(
 struct PublishCommandReport {
     #[serde(flatten)]
     answer: PublishResponse,
-    /// The holds of the second and later requests; each request gets its own hold.
+    /// The delayed publishes of the second and later requests; each request is delayed separately.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     further_holds: Vec<HoldResponse>,
     /// The outcome per file. Empty if all files are valid MISP files.
@@ -261,7 +261,7 @@ impl BatchSender<'_> {
         sent.inspect_err(|_| self.policies.iter().for_each(|source| check::point_out(self.client, source)))
     }
 
-    /// The inputs of the batch that starts with `file`. A plan file already contains its inputs.
+    /// The source objects that the batch starting with `file` is derived from. A plan file already contains them.
     fn inputs_of(&self, file: usize) -> Option<DerivationInputs> {
         let own = self.documents.inputs(file).filter(|_| self.plan.is_none());
         inputs::union(self.inputs.iter().chain(own).cloned())

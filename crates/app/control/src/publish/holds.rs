@@ -1,4 +1,4 @@
-//! Publishes on hold.
+//! Publishes on hold: delayed for a set time, during which an operator can cancel them.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ async fn undo(State(control): State<HeldPublishService>, caller: Caller, body: B
 const OBJECTS_NAMED: usize = 3;
 
 impl HeldPublishService {
-    /// Publishes in their hold window.
+    /// Lists the delayed publishes.
     pub fn holds(&self) -> Result<HeldPublishList, ServiceError> {
         let holds = hold::list(&self.publisher)?;
         let holds = holds.iter().map(|(number, held)| hold_answer(&self.publisher, *number, held)).collect();

@@ -1,4 +1,4 @@
-//! Holds, confirmations and reassessments as text.
+//! Text output of `cresset publish waiting`, `undo`, `confirm` and `reassess`.
 
 use cresset_api::Table;
 use cresset_api::output::affected::list;

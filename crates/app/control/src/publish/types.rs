@@ -36,7 +36,7 @@ pub struct ReassessRequest {
     pub dry_run: bool,
 }
 
-/// `GET /v1/holds`: publishes in their hold window.
+/// `GET /v1/holds`: delayed publishes that can still be cancelled.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldPublishList {
     /// Oldest first.

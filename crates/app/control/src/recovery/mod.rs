@@ -1,4 +1,4 @@
-//! Recovery of the local log: opening the gate manually, and requesting the next generation.
+//! Log recovery: overriding the start-up check that blocks signing (the gate), and requesting a successor log (generation).
 
 pub mod commands;
 pub mod types;
@@ -42,7 +42,7 @@ async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -
         );
     }
     if log.writer.status().gate_open {
-        return Err(ServiceError::usage("the gate is open already").into());
+        return Err(ServiceError::usage("the hub is already signing, so no override is needed").into());
     }
     let reason = reason_of(request.reason)?;
     let word = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
@@ -56,7 +56,7 @@ async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -
     let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
     store.policies.put_access(&record)?;
     if answer.open {
-        tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
+        tracing::warn!(words = ?answer.words, "two operators overrode the start-up check: the hub signs its log from now on");
         log.writer.override_gate();
     }
     Ok(Json(answer))

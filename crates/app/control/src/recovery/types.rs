@@ -1,4 +1,4 @@
-//! Recovery of the local log: opening the gate manually, and requesting the next generation.
+//! Requests to override the start-up check that blocks signing (the gate), and to start a successor log (generation).
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub struct GateRequest {
     pub reason: String,
 }
 
-/// `POST /v1/generation` makes the request for the next generation of the own log.
+/// `POST /v1/generation` creates the request for a new log (generation) to succeed this hub's current one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GenerationRequest {
@@ -19,7 +19,7 @@ pub struct GenerationRequest {
     pub reason: GenerationReason,
 }
 
-/// Why a generation ends.
+/// Why a hub must replace its log with a new one.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum GenerationReason {

@@ -62,11 +62,11 @@ pub fn import_list(client: &ControlClient, file: &Path, output: Output) -> Comma
         let overruled = match entries.saturating_sub(*counting) {
             0 => String::new(),
             overruled => format!(
-                "Roster version {roster} or one before it overrules {overruled}: the officers signed it after the revocation.\n"
+                "{overruled} revocations do not apply: the officers signed roster version {roster}, or an earlier one, after them.\n"
             ),
         };
         let due = time(*next_update);
-        format!("The list names {entries} certificates; {counting} of them get rosters only. The next list is due {due}.\n{overruled}")
+        format!("The list names {entries} certificates; {counting} of them are refused except for roster updates. The next list is due {due}.\n{overruled}")
     })
 }
 

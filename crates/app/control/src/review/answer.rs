@@ -79,7 +79,7 @@ impl ReviewService {
         let publisher = self.publisher.clone();
         let answered = own.uuid;
         let released = tokio::task::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
-        released.map_err(|_| ServiceError::internal("publishing stopped"))??;
+        released.map_err(|_| ServiceError::internal("the publishing task ended unexpectedly"))??;
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }
 }

@@ -183,7 +183,7 @@ impl ReviewService {
                 .hint("`cresset review drop` removes it"));
         }
         if let Some(fault) = format_error(&self.catalog.formats, &view) {
-            return Err(ServiceError::usage(fault).hint("update this hub first"));
+            return Err(ServiceError::usage(fault).hint("upgrade Cresset on this hub first"));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Consenting to a rescue roster, when too few officers are left to sign it.
+//! This hub's consent to a rescue roster: a member list that the hubs approve because too few officers are left to sign it.
 
 use axum::body::Body;
 use axum::extract::State;

@@ -62,7 +62,7 @@ pub struct FoundObject {
     /// The hub that published it: a hub can have several logs.
     #[serde(skip)]
     pub hub: Option<HubId>,
-    /// Its origin if it came by transfer, such as `FI in north`. The summary then names the importing hub.
+    /// For an object from another consortium: its origin, as `COUNTRY in PARTNER`. The summary names the importing hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// Its title.
@@ -70,7 +70,7 @@ pub struct FoundObject {
     /// Whether it has exercise data; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exercise: bool,
-    /// How far its leaf is signed and confirmed.
+    /// Whether the object's log leaf is signed, and witnessed by other hubs.
     pub anchoring: Anchoring,
     /// The matching units, up to a limit.
     pub units: Vec<FoundUnit>,

@@ -1,4 +1,4 @@
-//! `cresset sites`: the sites that hubs declare for their countries.
+//! `cresset sites`: national domains and networks that a hub asks all hubs never to block.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
@@ -65,7 +65,7 @@ pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> Co
 
 fn render(response: &SitesResponse) -> String {
     if response.hubs.is_empty() {
-        return "No sites are declared or refused. The built-in sites of the member states are guarded.\n".to_owned();
+        return "No sites are declared or refused. The built-in sites of the member states are kept out of block lists.\n".to_owned();
     }
     let hubs = Vec::from_iter(response.hubs.iter().map(render_hub)).join("\n");
     match response.recipients {

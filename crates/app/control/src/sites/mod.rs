@@ -1,4 +1,4 @@
-//! The sites that hubs declare for their countries.
+//! Declared sites: national domains and networks that a hub asks all hubs never to block.
 
 pub mod commands;
 pub mod types;

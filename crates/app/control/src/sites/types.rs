@@ -1,4 +1,4 @@
-//! The sites that hubs declare for their countries.
+//! Requests and responses for declared sites, which a hub asks all hubs never to block.
 
 use cresset_hub::benign::HubSites;
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ pub enum SitesAction {
     Accept,
 }
 
-/// The declarations; after a change, only the one concerned.
+/// The hubs' site declarations; after a change, only the changed one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SitesResponse {
     /// The hubs with a declaration or a refusal.

@@ -25,7 +25,7 @@ const KEYS_NAMED_MAX: usize = 5;
 /// How long a peer may be disconnected before it is reported; longer than a restart or upgrade takes.
 const AWAY_S: u64 = 600;
 
-/// Reads the conditions from a running node.
+/// Finds conditions that operators are notified of, such as expiring certificates and disconnected peers.
 pub struct HubConditions {
     pub status: StatusService,
     pub accounts: Arc<Accounts>,
@@ -48,7 +48,7 @@ impl HubConditions {
     /// A reminder for each day on which reviews are overdue.
     fn reviews(&self) -> Result<Option<HubCondition>, ServiceError> {
         let overdue = cresset_hub::review::waiting(&self.status.review)?.overdue;
-        let text = format!("Past their deadline: {overdue}. Run: cresset review list");
+        let text = format!("Overdue review items: {overdue}. Run: cresset review list");
         Ok((overdue > 0).then(|| HubCondition { key: (self.status.log.now().0 / DAY_S).to_string(), text, after_s: 0 }))
     }
 

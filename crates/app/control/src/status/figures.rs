@@ -23,7 +23,7 @@ pub struct HubMetricsSnapshot {
     pub leaves: u64,
     /// Leaves covered by a signed checkpoint.
     pub signed_leaves: u64,
-    /// Microseconds that the last signature pair took.
+    /// Microseconds that the two signatures of the last checkpoint took.
     pub sign_us: u64,
     /// Leaves of other hubs that are not mirrored yet.
     pub lag: u64,
@@ -43,7 +43,7 @@ pub struct HubMetricsSnapshot {
     pub received: u64,
     /// Database operation counters since the start.
     pub store: cresset_provenance::StoreCounts,
-    /// Bytes on disk of envelopes, opening backups and large values.
+    /// Bytes on disk of encrypted envelopes, backups of commitment openings, and large values.
     pub envelope_bytes: u64,
     /// Bytes of JSON documents parsed since the start.
     pub json_parsed_bytes: u64,
@@ -51,11 +51,11 @@ pub struct HubMetricsSnapshot {
     pub not_taken: std::collections::BTreeMap<&'static str, u64>,
     /// Counts of open review cases.
     pub review: cresset_hub::review::ReviewBacklog,
-    /// Publishes on hold.
+    /// Delayed publishes that can still be cancelled.
     pub holds: u64,
     /// New values for block lists that wait for a person.
     pub blocklist_waiting: u64,
-    /// Withdrawals that need a person.
+    /// Withdrawals that need an operator's attention.
     pub withdrawals: WithdrawalBacklog,
     /// Refused messages by reason.
     pub refused: std::collections::BTreeMap<String, u64>,
@@ -65,7 +65,7 @@ pub struct HubMetricsSnapshot {
     pub unreadable: cresset_provenance::unreadable::UnreadableCounts,
     /// Disk usage, fetches and traffic of attachments.
     pub attachments: cresset_attachments::AttachmentMetrics,
-    /// Damaged bundles that are being fetched again.
+    /// Damaged ranges of log leaves that are being fetched again.
     pub gaps: u64,
     /// POSIX seconds at which the hub's certificate ends.
     pub certificate_expires: u64,

@@ -220,7 +220,7 @@ impl StatusService {
         }
         if snapshot.roster.signed().rescue.is_some() {
             warnings.push(format!(
-                "hubs and root key made roster version {} without the old quorum; ask the officers for the next version at once",
+                "roster version {} was approved by the hubs and the root key without the old quorum; ask the officers for the next version at once",
                 snapshot.roster.version()
             ));
         }

@@ -6,24 +6,24 @@ use std::sync::{Arc, Weak};
 use cresset_gateway::{ConnectorDirection, HubFeature, TargetStatus};
 use parking_lot::Mutex;
 
-/// The running gateways. The references are weak, because a gateway keeps the database open.
+/// The running features, which report their connectors. The references are weak, because a feature keeps the database open.
 #[derive(Default)]
 pub struct ConnectorRegistry(Mutex<Vec<Weak<dyn HubFeature>>>);
 
 impl ConnectorRegistry {
-    /// Reports the targets of a gateway for as long as it lives.
+    /// Includes a feature's connectors in the status until the feature is dropped.
     pub fn register(&self, gateway: &Arc<dyn HubFeature>) {
         self.0.lock().push(Arc::downgrade(gateway));
     }
 
-    /// The state of every target.
+    /// The status of every connector.
     pub fn all(&self) -> Vec<TargetStatus> {
         let gateways: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         gateways.iter().flat_map(|gateway| gateway.targets()).collect()
     }
 }
 
-/// One line about a target whose last attempt failed.
+/// A one-line warning if the connector's last attempt failed.
 pub fn warning(target: &TargetStatus) -> Option<String> {
     let TargetStatus { kind, name, direction, backlog, error, .. } = target;
     let error = error.as_ref()?.one_line();
@@ -39,7 +39,7 @@ pub fn warning(target: &TargetStatus) -> Option<String> {
 /// The state of time-stamping, for the metrics.
 #[derive(Debug, Default)]
 pub struct TimestampStatus {
-    /// The authority's time in the newest token; 0 for none.
+    /// POSIX time of the newest RFC 3161 time stamp; 0 for none.
     pub last: AtomicU64,
     /// Whether the last request failed.
     pub failing: AtomicBool,

@@ -32,7 +32,7 @@ pub struct PeerResponse {
     pub connection: PeerConnectionState,
     /// Size of this hub's mirror of its log.
     pub mirrored: u64,
-    /// Leaves known to exist and not yet held.
+    /// Number of known leaves of the peer's log that are not mirrored here yet.
     pub lag: u64,
     /// Last checkpoint time seen, POSIX seconds.
     pub head_time: Option<u64>,
@@ -75,15 +75,15 @@ pub struct StatusResponse {
     /// Objects of other hubs that this version cannot read; they wait for an upgrade.
     #[serde(default)]
     pub deferred: u64,
-    /// Origin of the own log.
+    /// Origin line (name) of this hub's log.
     pub origin: String,
     /// Leaves in the own log.
     pub size: u64,
-    /// Size of the last signed head.
+    /// Number of leaves covered by the last signed checkpoint.
     pub signed_size: u64,
-    /// Whether the log is signed.
+    /// Whether the hub is signing its log, or why not.
     pub gate: SigningStatus,
-    /// Leaves of the own log whose private openings are in a backup.
+    /// Number of this hub's log leaves whose private records (commitment openings) are backed up.
     pub backed_up: u64,
     /// Connected peers.
     pub peers: usize,
@@ -112,7 +112,7 @@ pub struct StatusResponse {
     /// Overdue review cases.
     #[serde(default)]
     pub review_overdue: u64,
-    /// Publishes on hold.
+    /// Delayed publishes that can still be cancelled.
     #[serde(default)]
     pub holds: u64,
     /// Contributions that await an operator's decision.
@@ -136,7 +136,7 @@ pub struct StatusResponse {
     /// Whether the store accepts writes.
     #[serde(default)]
     pub disk: DiskState,
-    /// The primary and this writer's epoch, if the hub is on PostgreSQL.
+    /// On PostgreSQL: the primary server, and this process's epoch, which rises with each takeover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
     /// Seconds since the start.
@@ -165,7 +165,7 @@ cresset_hub::states! {
 }
 
 cresset_hub::states! {
-    /// The connection to another hub; `Limited` carries rosters only.
+    /// The state of the connection to another hub. A `Limited` connection exchanges only roster updates.
     PeerConnectionState {
         Connected = "connected",
         Limited = "limited",

@@ -16,7 +16,7 @@ impl StatusService {
         }
     }
 
-    /// Objects that wait for an upgrade. A database that cannot be read is reported elsewhere.
+    /// Counts received objects that only a newer Cresset version can read. Database errors are reported elsewhere.
     pub fn deferred(&self) -> u64 {
         self.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
     }

@@ -103,7 +103,7 @@ async fn allow(State(control): RouteState, caller: Caller, body: Body) -> ApiRes
     let uuid = parse_uuid(&request.object)?;
     let reason = reason_of(request.reason)?;
     if !block_in_place(|| control.withdrawals.allow(&uuid))? {
-        let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
+        let message = format!("this hub has no record of withdrawn content of object {}", uuid.hyphenated());
         return Err(ServiceError::not_found_text(message)
             .hint("give the UUID from the error message of the rejected publish")
             .into());
@@ -292,6 +292,6 @@ impl WithdrawalService {
 }
 
 fn not_withdrawn(uuid: &ObjectUuid) -> ServiceError {
-    ServiceError::not_found_text(format!("this hub knows no withdrawal of object {}", uuid.hyphenated()))
+    ServiceError::not_found_text(format!("this hub has no record of a withdrawal of object {}", uuid.hyphenated()))
         .hint("`cresset withdrawals` lists them")
 }

@@ -66,15 +66,15 @@ pub const UNSEEN_CHANNELS: [&str; 5] = [
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WithdrawResponse {
     pub object: String,
-    /// The class in force, which an earlier withdrawal may have set.
+    /// The effective withdrawal class, such as `personal-data`. An earlier withdrawal may have set it.
     pub class: String,
     pub versions: usize,
-    /// Countries of the hubs that were given it.
+    /// Countries of the hubs that received the object.
     pub recipients: Vec<String>,
     /// The recipients to which the withdrawal cannot be sent.
     #[serde(default)]
     pub undelivered: Vec<UnnotifiedRecipient>,
-    /// A restore has lost the record of a release, so further hubs may have been given it.
+    /// Whether the recipients may be incomplete, because a restore lost a release record.
     #[serde(default)]
     pub recipients_incomplete: bool,
     /// Whether the object had already been withdrawn.
@@ -107,19 +107,19 @@ pub struct OwnWithdrawal {
     pub class: String,
     pub reason: String,
     pub by: String,
-    /// POSIX seconds.
+    /// Time of the withdrawal, in POSIX seconds.
     pub at: u64,
     pub versions: usize,
     /// This hub's copy. Absent if the object was republished with a stricter label, which withdraws only other hubs' copies.
     pub here: Option<CopyStatus>,
-    /// Recipients first.
+    /// Each hub's receipt, starting with the hubs that received the object.
     pub hubs: Vec<HubReceipt>,
-    /// A restore has lost the record of a release, so further hubs may have been given it.
+    /// Whether the recipients may be incomplete, because a restore lost a release record.
     #[serde(default)]
     pub recipients_incomplete: bool,
 }
 
-/// What another hub has reported.
+/// Another hub's report on what it did with its copy of a withdrawn object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HubReceipt {
     pub country: String,
@@ -146,7 +146,7 @@ pub struct ReceivedWithdrawal {
     pub class: String,
     /// POSIX seconds.
     pub at: u64,
-    /// It is part of a mass withdrawal.
+    /// Whether the owner withdrew unusually many objects at once.
     pub mass: bool,
     pub here: CopyStatus,
 }

@@ -7,7 +7,7 @@ use super::counted;
 
 const IDS_MAX: usize = 5;
 
-/// Every object, with the first ids that change in it.
+/// Lists each affected object, with the first few of its changed ids.
 pub fn list(affected: &[AffectedObject]) -> String {
     let mut lines = Vec::new();
     for object in affected {

@@ -46,7 +46,7 @@ impl Output {
     }
 }
 
-/// `1 rule`, `2 rules`.
+/// Formats a count with its noun: `1 rule`, `2 rules`.
 pub fn counted(count: usize, what: &str) -> String {
     if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
 }

@@ -152,7 +152,7 @@ fn consequences(object: &PublishedObject) -> String {
             (true, true) => "told that it is superseded",
             (true, false) => "told that it is superseded once this version is published",
             (false, _) => {
-                "NOT told that it is superseded: contact them, or publish this again once they can be sent to"
+                "NOT told that it is superseded: contact them, or publish this again once sending to them is possible"
             }
         };
         let hubs = earlier.hubs.join(", ");
@@ -239,7 +239,7 @@ fn leaves(object: &PublishedObject) -> String {
     table.render()
 }
 
-/// `hub.at.example/prov/1 #42`.
+/// Formats a position in a log, as in `hub.at.example/prov/1 #42`.
 pub fn leaf(position: &LeafPosition) -> String {
     match position.index {
         Some(index) => format!("{} #{index}", position.origin),
@@ -259,7 +259,7 @@ pub fn exit_code(answer: &PublishResponse) -> ExitCode {
     progress(answer)
 }
 
-/// Whether anything is on hold or not signed yet.
+/// The exit code that says whether any part of a publish is still delayed or unsigned.
 pub fn progress(answer: &PublishResponse) -> ExitCode {
     if answer.hold.is_some() {
         return ExitCode::Pending;

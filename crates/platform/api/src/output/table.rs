@@ -84,7 +84,7 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
 
 const RANGES_MAX: usize = 5;
 
-/// `0-3,7`, shortened in the middle when there are many.
+/// Formats positions as ranges, such as `0-3,7`. A long list is shortened in the middle.
 pub fn ranges(positions: &[usize]) -> String {
     let mut spans: Vec<(usize, usize)> = Vec::new();
     for position in positions {

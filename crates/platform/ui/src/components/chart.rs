@@ -71,7 +71,7 @@ impl ColumnChart {
         self.series.iter().map(|series| series.values.get(column).copied().unwrap_or(0)).collect()
     }
 
-    /// A round, even number that no column exceeds.
+    /// The top of the y-axis: a round, even number that no column exceeds.
     fn top(&self) -> u64 {
         let highest =
             (0..self.labels.len()).map(|column| self.values(column).iter().sum()).max().unwrap_or(0u64).max(2);

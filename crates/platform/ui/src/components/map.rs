@@ -11,7 +11,7 @@ use super::projection::{HEIGHT, WIDTH, is_inside, project};
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
 const COUNTRIES: &str = include_str!("../../assets/europe.txt");
-/// About 2,000 by 1,200 kilometres. The outlines are too coarse to zoom in further.
+/// Size of the zoomed view, about 2,000 by 1,200 kilometres. The outlines are too coarse to zoom in further.
 const ZOOMED_SIZE: (f64, f64) = (400.0, 250.0);
 
 /// A status colour. It displays as the CSS class used by the stylesheet and `ui::status`.

@@ -6,7 +6,7 @@ use crate::frame::FormFields;
 
 const UNITS_PER_PAGE: usize = 100;
 
-/// The field `pager` of templates that include `ui/pager.html`.
+/// Pagination state. Templates that include `ui/pager.html` keep it in a field named `pager`.
 pub struct Pager {
     /// The current page, starting at 1.
     pub page: usize,

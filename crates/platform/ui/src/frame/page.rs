@@ -12,7 +12,7 @@ use super::layout::Layout;
 use super::pivot::{Pivot, PivotLinkCodec};
 use super::role::Role;
 
-/// The label under which a session's form token is derived.
+/// The label under which a session's CSRF token is derived.
 pub(super) const FORM_TOKEN: &str = "form";
 
 /// The data for the page layout. Templates that extend `base.html` keep it in a field named `page`.

@@ -15,7 +15,7 @@ const TEXT_BYTES_MAX: usize = 4_096;
 /// Texts are padded to a multiple of this many bytes, to hide their exact length.
 const PADDING: usize = 24;
 
-/// What a link leads to.
+/// The search term that a pivot link looks up across all objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pivot {
     /// A value in any spelling, defanged or not.

@@ -70,8 +70,8 @@ fn described(answer: &OrganisationAssets) -> String {
     }
     let sees = match (answer.need_to_know, count) {
         (false, _) => "This account sees no victims, because it has no need to know.",
-        (true, 0) => "This account sees every victim that policy shows it.",
-        (true, _) => "This account sees victims only inside them.",
+        (true, 0) => "This account sees all victim data that policy allows.",
+        (true, _) => "This account sees victim data only for these assets.",
     };
     let name = clean(&answer.organisation);
     let accounts = counted(answer.accounts, "account");
