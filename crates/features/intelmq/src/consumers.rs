@@ -17,11 +17,11 @@ const PER_ACCOUNT_MAX: usize = 32;
 /// How far a consumer has read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConsumerProgress {
-    /// The start cursor and event count of the last page.
+    /// The start cursor and event count of the last page sent.
     pub(crate) previous: (String, usize),
     /// The cursor after the last page.
     pub(crate) next: String,
-    /// The deferred indicators before and after the last page.
+    /// The indicators deferred as not yet valid, before and after the last page was sent.
     #[serde(default)]
     pub(crate) deferred: (BTreeSet<DeferredIndicator>, BTreeSet<DeferredIndicator>),
 }

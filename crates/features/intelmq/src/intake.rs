@@ -117,7 +117,7 @@ pub(crate) async fn post(
         options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if route_victims && !(caller.publishes && matches!(caller.kind, ClientKind::Organisation | ClientKind::Person)) {
         return Err(HttpError::forbidden(
-            "Only accounts of the hub's own organisation that publish may route victims.",
+            "Only publishing accounts of the hub's own organisation may route victim events to other countries.",
         ));
     }
     let body = read_body(body, BODY_BYTES_MAX).await?;
@@ -212,7 +212,7 @@ impl SubmitEventsResponse {
     }
 }
 
-/// Cuts events into runs that each fit in a batch.
+/// Splits events into consecutive slices that each fit in a batch.
 fn runs(mut events: &[PostedIntelMqEvent]) -> impl Iterator<Item = &[PostedIntelMqEvent]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;

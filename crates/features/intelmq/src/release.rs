@@ -34,7 +34,7 @@ pub(crate) struct SpoolPublisher {
 #[derive(Default)]
 struct SpoolPublisherState {
     schedule: BatchScheduler,
-    /// When each account's last batch failed. The account's later events wait behind that batch, and so form fuller batches.
+    /// When each account's last batch failed. The account's later events are queued until that batch succeeds.
     failed: BTreeMap<AccountId, u64>,
 }
 

@@ -8,7 +8,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use crate::spool::{BatchGroupKey, WaitingGroup};
 
-/// How long the first event waits for others.
+/// How long a new batch collects further events after its first one.
 const LINGER_S: u64 = 3;
 /// Token bucket: an account gains one batch per `INTERVAL_S`, and can accumulate up to `BURST`.
 const INTERVAL_S: u64 = 60;
@@ -21,7 +21,7 @@ const WAIT_MAX_S: u64 = 15 * 60;
 pub(crate) struct BatchScheduler(BTreeMap<AccountId, u64>);
 
 impl BatchScheduler {
-    /// The group that has waited longest among those that are due.
+    /// Picks the group of events that has waited longest among those due for publishing.
     pub(crate) fn choose<'a>(
         &mut self,
         waiting: impl Iterator<Item = WaitingGroup<'a>>,

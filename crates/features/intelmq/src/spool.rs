@@ -74,7 +74,7 @@ enum SpoolRecord {
 
 pub(crate) struct WaitingGroup<'a> {
     pub(crate) group: &'a BatchGroupKey,
-    /// When its oldest event came.
+    /// When the group's oldest event arrived.
     pub(crate) since: UnixSeconds,
     pub(crate) is_full: bool,
 }
@@ -95,7 +95,6 @@ struct SpoolIndex {
 /// The queue of acknowledged events that are not yet published. All methods block.
 pub(crate) struct Spool {
     stored: DocumentQueue,
-    /// Loaded on first use.
     index: parking_lot::Mutex<Option<SpoolIndex>>,
     /// Held for reading while chunks are stored but not yet indexed.
     adding: parking_lot::RwLock<()>,
@@ -132,7 +131,7 @@ impl Spool {
         self.with_index(|index| index.sealed.iter().map(|(number, seal)| (*number, seal.clone())).collect())
     }
 
-    /// Seals the oldest chunks of the group that `choose` picks. Only one task may call it.
+    /// Fixes the next batch from the oldest chunks of the group that `choose` picks. Only one task may call this.
     pub(crate) fn seal(
         &self,
         now: UnixSeconds,
@@ -155,7 +154,7 @@ impl Spool {
         self.with_index(sealing)?
     }
 
-    /// The events of a batch with commas between them.
+    /// Returns a batch's events as comma-separated JSON.
     pub(crate) fn events(&self, seal: &SealedEventBatch) -> Result<String, StoreError> {
         let mut texts = Vec::with_capacity(seal.chunks.len());
         for number in &seal.chunks {

@@ -8,9 +8,9 @@ use crate::connector::{MispConnectorSet, SyncOutcome};
 use crate::reader::MispEventService;
 
 const AFTER_PULL: &str =
-    "its proposals, notes, tags and custom clusters stay there with their values: delete them and the event by hand";
+    "the event's proposals, notes, tags and custom clusters stay on the server: delete them and the event by hand";
 const AFTER_PUSH: &str =
-    "its notes and custom clusters stay there, and so do discarded proposals unless the event is deleted";
+    "notes and custom clusters stay on the server, and so do discarded proposals unless the event is deleted";
 
 /// The copy of a withdrawn object on one MISP server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub(crate) fn of(
     for (account, version) in events.holders(object)? {
         copies.push(match version > withdrawn {
             true => copy(&account, "emptied", AFTER_PULL),
-            false => copy(&account, "pending", &format!("its next pull empties the event; {AFTER_PULL}")),
+            false => copy(&account, "pending", &format!("the server's next pull empties the event; {AFTER_PULL}")),
         });
     }
     for connector in connectors.all() {

@@ -28,7 +28,7 @@ impl HubFeature for MispGateway {
         let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // An object without a published contribution came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
-        // Treat a colleague's hidden event as absent. Authors are exempt, so they can raise the class of a withdrawn event.
+        // Treat a colleague's hidden event as absent. Authors are exempt, so they can withdraw again with a stricter class.
         Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
     }
 

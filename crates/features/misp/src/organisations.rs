@@ -10,7 +10,7 @@ pub(crate) fn host(hub: &HubInfo) -> Organisation {
     Organisation { uuid: hub_uuid(&hub.id()), name: hub.name() }
 }
 
-/// A hub of the roster.
+/// A member hub as a MISP organisation; `None` if it is not in the roster.
 pub(crate) fn member(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
     Some(Organisation { uuid: hub_uuid(id), name: hub.name_of(id)? })
 }

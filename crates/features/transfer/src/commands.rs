@@ -153,7 +153,7 @@ fn incoming(import: &ImportStatus) -> String {
     }
     for fork in &import.forks {
         let end = fork.resumed.as_ref().map(|by| format!("; resumed by user {}: {}", by.user, by.reason));
-        let found = format!("{} at {}, in its first {} leaves: {}", fork.origin, time(fork.time), fork.size, fork.file);
+        let found = format!("{} at {}, within log size {}; see {}", fork.origin, time(fork.time), fork.size, fork.file);
         table.row(["fork", &format!("{found}{}", end.unwrap_or_default())]);
     }
     format!("From {}: {}\n{}{commands}", clean(&import.target.name), clean(&import.directory), table.render())

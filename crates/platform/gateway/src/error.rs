@@ -92,7 +92,7 @@ impl HttpError {
 
     fn of_service(error: &ServiceError) -> Self {
         match error.kind {
-            // A gateway process passes such a request to the writer, so nothing has failed.
+            // A read-only gateway process forwards such a request to the writer process, so this is not logged as a failure.
             ErrorKind::ReadOnly => Self::new(status_of(error.kind), SERVER_FAULT),
             kind => Self::server_fault(status_of(kind), error),
         }

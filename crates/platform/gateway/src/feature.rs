@@ -27,7 +27,7 @@ pub trait HubFeature: Send + Sync {
         OpenApiRouter::new()
     }
 
-    /// Its routes on the control socket, which its commands call. Only the writer serves them.
+    /// The feature's routes on the control socket, which its commands call. Only the hub's writer process serves them.
     fn control_routes(self: Arc<Self>) -> Router {
         Router::new()
     }

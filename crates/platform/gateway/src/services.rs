@@ -30,7 +30,7 @@ pub struct GatewayContext {
     pub sightings: Arc<SightingService>,
     /// The accounts that may call the API.
     pub accounts: Arc<Accounts>,
-    /// Where documents wait for an operator.
+    /// The queue of documents that await an operator's review.
     pub submissions: Arc<SubmissionQueue>,
     /// Handles for a gateway's private state.
     pub storage: GatewayStorage,

@@ -46,7 +46,7 @@ impl GatewayStorage {
         Self(hub.store.clone())
     }
 
-    /// Whether writes are refused, as in a gateway process.
+    /// Whether writes are rejected, as in a read-only gateway process.
     pub fn is_read_only(&self) -> bool {
         self.0.is_read_only()
     }
@@ -91,7 +91,7 @@ impl KeyValueStore {
         Self { store: self.store.clone(), prefix: format!("private/{}", self.prefix) }
     }
 
-    /// Whether writes are refused, as in a gateway process.
+    /// Whether writes are rejected, as in a read-only gateway process.
     pub fn is_read_only(&self) -> bool {
         self.store.is_read_only()
     }
@@ -202,12 +202,12 @@ impl IdRegistry {
         self.0.cursors.claim_numbers(uuids, candidate)
     }
 
-    /// Whether claims are refused, as in a gateway process.
+    /// Whether no new numbers can be assigned, as in a read-only gateway process.
     pub fn is_read_only(&self) -> bool {
         self.0.is_read_only()
     }
 
-    /// The UUID that has a number.
+    /// The UUID to which a number is assigned.
     pub fn owner(&self, number: u32) -> Result<Option<ObjectUuid>, StoreError> {
         self.0.cursors.number_owner(number)
     }

@@ -94,7 +94,6 @@ pub struct SubmissionQueue {
     publisher: Arc<Publisher>,
     stored: DocumentQueue,
     storage: GatewayStorage,
-    /// Loaded on first use.
     index: parking_lot::Mutex<Option<SubmissionIndex>>,
     /// Operators decide one at a time, so that nothing is both refused and published.
     deciding: tokio::sync::Mutex<()>,
@@ -161,7 +160,7 @@ impl SubmissionQueue {
     /// The unfiltered document of a submission, for an operator.
     pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
         self.require(number)?;
-        self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("its document"))
+        self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("the submission's document"))
     }
 
     /// Whether the submission would replace an object of another hub, the operator or another organisation. This quick check may
@@ -174,7 +173,7 @@ impl SubmissionQueue {
         Ok(document.is_some_and(|document| self.is_contested(submission, &document)))
     }
 
-    /// Ignores parse errors: such a document cannot be published anyway, and must not break the list.
+    /// Whether the document would replace another owner's STIX object. Parse errors are ignored, so they cannot break the list.
     fn is_contested(&self, submission: &Submission, document: &[u8]) -> bool {
         self.publisher.foreign_stix_id(&submission.claim(), document).is_ok_and(|id| id.is_some())
     }
@@ -258,7 +257,7 @@ impl SubmissionQueue {
     }
 
     fn require(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
-        self.get(number)?.ok_or_else(|| ServiceError::not_found_text(format!("no contribution {} waits", number.0)))
+        self.get(number)?.ok_or_else(|| ServiceError::not_found_text(format!("no pending contribution {}", number.0)))
     }
 
     fn remove(&self, number: QueueNumber) -> Result<(), ServiceError> {
@@ -317,7 +316,7 @@ impl GatewayData for SubmissionQueue {
     }
 }
 
-/// A request to publish without an operator, so nobody can approve anything. What no other hub may receive stays at this hub.
+/// Builds a publish request with no operator, and so no approvals. Content that no other hub may receive stays at this hub.
 pub fn unattended_release(native: impl Into<PublishDocument>, order: PublishParameters) -> ReleaseRequest {
     let terms = PublishMode::Order(order);
     ReleaseRequest { native: native.into(), terms, publisher: None, hold_s: None, keep_at_home: true }
@@ -328,7 +327,7 @@ fn check_quota<'a>(others: impl Iterator<Item = &'a Submission>, new: &'a Submis
     let own: Vec<&Submission> = all.iter().copied().filter(|one| one.organisation == new.organisation).collect();
     let bytes = |some: &[&Submission]| some.iter().map(|one| one.bytes).sum::<u64>();
     if own.len() > PER_ORGANISATION_MAX || bytes(&own) > BYTES_PER_ORGANISATION_MAX {
-        return Err(ServiceError::not_yet("1000 contributions or 128 MiB of this organisation wait for an operator"));
+        return Err(ServiceError::not_yet("this organisation has 1000 contributions or 128 MiB awaiting review"));
     }
     if all.len() > ENTRIES_MAX || bytes(&all) > BYTES_MAX {
         return Err(ServiceError::not_yet(

@@ -58,7 +58,7 @@ pub(super) async fn read(
         lists.extend(distributions.filter_map(|it| it.directory.clone().or_else(|| of_2_0(it))));
     }
     if lists.is_empty() || lists.len() > LISTS_MAX {
-        return Err(Invalid(format!("its metadata must list 1 to {LISTS_MAX} feeds or directories")));
+        return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
     }
     let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
     let mut files = BTreeMap::<Url, ListedAdvisory>::new();
@@ -104,7 +104,7 @@ pub(super) async fn read(
         }
         if files.len() > FILES_MAX {
             return Err(Invalid(format!(
-                "it lists more than {FILES_MAX} advisories; set `since` to fetch only newer ones"
+                "the provider lists more than {FILES_MAX} advisories; set `since` to fetch only newer ones"
             )));
         }
     }

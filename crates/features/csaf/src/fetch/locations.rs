@@ -10,9 +10,9 @@ use super::error::Result;
 
 #[derive(Deserialize)]
 pub(super) struct Distribution {
-    /// CSAF 2.0.
+    /// The URL of the advisory directory, in CSAF 2.0.
     pub(super) directory_url: Option<String>,
-    /// CSAF 2.1.
+    /// The advisory directory, in CSAF 2.1.
     pub(super) directory: Option<AdvisoryList>,
     pub(super) rolie: Option<Rolie>,
 }
@@ -40,7 +40,7 @@ pub(super) struct ListedAdvisory {
     pub(super) updated: String,
     /// The TLP of the containing list, used if the advisory states none.
     pub(super) label: Option<Tlp>,
-    /// Whether a stricter list, which might also contain this advisory, was unreadable.
+    /// Whether a list with a stricter TLP, which might also contain this advisory, was unreadable.
     pub(super) is_label_in_doubt: bool,
     /// Candidate URLs of the hash file, in the order to try them.
     pub(super) hashes: Vec<Url>,

@@ -26,7 +26,7 @@ use super::report::FetchSummary;
 const BATCH_FILES_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// Advisories from lists with one label.
+/// Advisories that await publishing, all from lists with the same TLP label.
 #[derive(Default)]
 pub(super) struct AdvisoryBatch {
     files: BTreeMap<ObjectUuid, (ListedAdvisory, Vec<u8>, RevisionRecord)>,
@@ -37,7 +37,7 @@ pub(super) struct AdvisoryBatch {
 /// The stored fingerprint of a published revision, used to detect changes to its file.
 struct RevisionRecord {
     row: String,
-    /// The rank of its TLP, and then its SHA-256.
+    /// The rank of the revision's TLP, followed by the file's SHA-256.
     value: Vec<u8>,
 }
 
@@ -75,7 +75,7 @@ impl CsafFetcher {
             Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
         };
         if label.is_none() && file.is_label_in_doubt {
-            report.fail(&file.url, "it states no TLP, and waits until the stricter feeds can be read");
+            report.fail(&file.url, "no TLP stated: deferred until the stricter TLP feeds can be read");
             return Ok(());
         }
         let revision = RevisionRecord::new(&advisory, &document, label.or(file.label));

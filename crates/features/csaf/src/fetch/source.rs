@@ -44,7 +44,7 @@ struct ListedKey {
     url: String,
 }
 
-/// A provider during one run.
+/// A client for another CSAF provider, used for one fetch run.
 pub(super) struct RemoteProvider<'a> {
     config: &'a SourceConfig,
     authorization: Option<HeaderValue>,
@@ -211,5 +211,5 @@ fn check_hash(document: &[u8], checksum: &[u8]) -> Result<()> {
     let first = checksum.trim_ascii().split(u8::is_ascii_whitespace).next().unwrap_or_default();
     let stated = HEXLOWER_PERMISSIVE.decode(first).unwrap_or_default();
     let algorithm = if stated.len() == SHA256.output_len() { &SHA256 } else { &SHA512 };
-    if digest(algorithm, document).as_ref() == stated { Ok(()) } else { Err(Invalid("its hash is wrong".to_owned())) }
+    if digest(algorithm, document).as_ref() == stated { Ok(()) } else { Err(Invalid("checksum mismatch".to_owned())) }
 }

@@ -21,7 +21,7 @@ pub(crate) struct SigningKey {
 }
 
 impl SigningKey {
-    /// `created` is part of the key's identity.
+    /// Derives the key from a seed. The creation time `created` is part of its fingerprint.
     pub(crate) fn from_seed(seed: &[u8; 32], created: u32) -> Result<Self, PgpError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| PgpError::Malformed)?;
         let point = packet::integer(&[&[0x40][..], pair.public_key().as_ref()].concat());

@@ -28,7 +28,7 @@ const UUID_CHARS: usize = 36;
 /// Metadata, hashes and signature of one reader's view of an advisory. Cached until the advisory changes.
 pub(super) struct SignedAdvisory {
     pub(super) advisory: Advisory,
-    /// The strictest label of anything that is shown.
+    /// The strictest TLP among the advisory's visible parts.
     pub(super) tlp: Tlp,
     pub(super) sha256: String,
     pub(super) sha512: String,
@@ -60,7 +60,7 @@ pub(super) struct AdvisoryCatalogue<'a> {
     pub(super) reader: Reader<'a>,
     pub(super) key: Arc<SigningKey>,
     pub(super) hub: HubId,
-    /// Nothing stricter is served, whatever policy allows.
+    /// The strictest TLP that is served, even if policy allows more.
     pub(super) ceiling: Tlp,
 }
 

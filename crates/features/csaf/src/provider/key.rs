@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use super::CsafProvider;
 use crate::openpgp::SigningKey;
 
-/// The row holds the time of creation, then the seed.
+/// The database row with the key's creation time, followed by its seed.
 const ROW: &str = "key";
 const ROW_BYTES: usize = 4 + 32;
 /// Timestamps are backdated by this much, because clients reject times that are in the future by their own clock.

@@ -295,7 +295,7 @@ async fn an_advisory_without_a_label_waits_for_a_stricter_feed_and_a_move_there_
     };
     vendor.put("WHITE", feed(&["a.json", "bare.json"]));
     vendor.put("AMBER", "busy".to_owned());
-    assert!(problem(&hub, source(&vendor.server)).await.contains("waits until the stricter feeds"));
+    assert!(problem(&hub, source(&vendor.server)).await.contains("until the stricter TLP feeds"));
     assert_eq!(index(&hub, "white").await, "a ");
 
     vendor.put("AMBER", feed(&[]));

@@ -19,7 +19,7 @@ use crate::contributions::{ContributionEntry, ContributionStatus};
 use crate::organisations::organisation_of;
 use crate::reader::EventReader;
 
-/// Events up to this size release their upload permit early, so that many can wait for the same log signature.
+/// Events up to this size release their upload permit early, so that many can be batched under one signature of the hub's log.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 const CONVERTED: &str = "A hub made this event from an object of another format, so it is shared already. Put additions into an event \
@@ -70,7 +70,7 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         if reader.with_other_formats().current(EventName::Uuid(uuid))?.is_some() {
             return Err(ApiError::event_exists(&uuid));
         }
-        // A hidden event of another organisation does not block its UUID: an error would reveal that it exists.
+        // Accept the UUID even if another organisation's hidden event has it: an error would reveal that event.
         let known = reader.own_contribution(EventName::Uuid(uuid))?;
         let withdrawn = known.as_ref().map_or(Ok(None), |entry| shared.contributions.withdrawn_version(entry))?;
         let before = match (&known, withdrawn) {

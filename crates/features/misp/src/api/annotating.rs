@@ -39,7 +39,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         self.holder == self.event.uuid
     }
 
-    /// Whether an annotation is in the document that is changed.
+    /// Whether the annotation is stored in the document being edited.
     pub(super) fn holds(&self, annotation: &Annotation) -> bool {
         annotation.own.holder == self.holder
     }

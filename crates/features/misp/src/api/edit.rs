@@ -68,7 +68,7 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response>
     path = "/events/publish/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::MispSuccessResponse))
+    responses((status = 200, description = "Whether the event was published, delayed by the hold window, or submitted for review.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -106,7 +106,7 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
     path = "/events/alert/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::MispSuccessResponse))
+    responses((status = 200, description = "Whether the event was published, delayed by the hold window, or submitted for review.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     publish(api, uri, upload).await
@@ -155,7 +155,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
             if subject.entry.contribution.state == ContributionStatus::OnHold {
                 contributions.cancel_hold(&subject.entry.contribution)?;
             }
-            // Reload the entry, because the held event may just have been released.
+            // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
             let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
             if entry.contribution.state == ContributionStatus::Published {
                 return Ok((event, None));

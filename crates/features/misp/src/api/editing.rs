@@ -21,7 +21,7 @@ pub(super) const NOT_THEIRS: &str =
 
 pub(super) struct EventEdit<S = ServedEvent> {
     pub(super) entry: ContributionEntry,
-    /// Its whole document, unfiltered.
+    /// The event's whole document, not filtered by policy.
     document: PackedEvent,
     /// The caller's view of the event, either loaded whole or read in portions.
     pub(super) shown: S,
@@ -31,7 +31,7 @@ pub(super) struct EventEdit<S = ServedEvent> {
     after: Option<ObjectVersion>,
     /// The editing account, and whether it can see the whole event.
     editor: (AccountId, bool),
-    /// Its authors before the change.
+    /// The event's authors before the change.
     authors: Vec<AccountId>,
     lock: EventLock,
 }
@@ -43,7 +43,7 @@ pub(super) struct PendingVersion {
     /// Whether the version should be shared rather than kept as a draft.
     pub(super) is_published: bool,
     pub(super) document: Vec<u8>,
-    /// The organisation's entry before the change.
+    /// The organisation's stored contribution for this event, before the change.
     pub(super) before: Option<Contribution>,
     /// See [`Contribution::authors`].
     pub(super) authors: Vec<AccountId>,
@@ -158,7 +158,7 @@ impl<S> EventEdit<S> {
         self.after.is_some()
     }
 
-    /// Reserves the next version number for a withdrawal's tombstone. A server that has the tombstone accepts only later versions.
+    /// Skips a version number for the tombstone (empty version) of a withdrawal: a server that has it accepts only later ones.
     pub(super) fn after_tombstone(self) -> Self {
         Self { after: self.after.map(|after| ObjectVersion(after.0.saturating_add(1))), ..self }
     }

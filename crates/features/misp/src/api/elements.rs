@@ -35,7 +35,7 @@ impl ElementChange {
 }
 
 pub(super) struct EditedElement {
-    /// Its event as the caller sees it now.
+    /// The element's event, as the caller sees it after the edit.
     pub(super) event: Option<ServedEvent>,
     pub(super) kind: ElementKind,
     pub(super) uuid: ObjectUuid,
@@ -159,7 +159,7 @@ pub(super) fn attributes_of(parent: &Fields) -> impl Iterator<Item = &Fields> {
     members(parent, "Attribute").filter_map(Value::as_object).filter(|attribute| !is_true(attribute.get("deleted")))
 }
 
-/// An element of an event that was just changed.
+/// Returns an element of a just-edited event as JSON, or a placeholder if it is hidden from the caller.
 pub(super) fn shown(event: Option<&ServedEvent>, kind: ElementKind, uuid: &ObjectUuid) -> Value {
     let element = event.and_then(|event| event.find(kind, EventName::Uuid(*uuid)));
     element.map_or_else(|| unseen(uuid), |element| json!(element.fields))

@@ -168,7 +168,7 @@ pub(super) fn write(
     document.finish(beside).map_err(write_failed)
 }
 
-/// The client has disconnected, and will not see the error.
+/// The error for a failed response write. The client has disconnected, so it never sees this error.
 pub(super) fn write_failed(_: io::Error) -> ApiError {
     ApiError::interrupted()
 }

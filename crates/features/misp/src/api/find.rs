@@ -1,4 +1,4 @@
-//! `/search`: finds the events that contain a value, with their anchoring in the log and their arrival time.
+//! `/search`: finds the events that contain a value, with their arrival time and anchoring (whether other hubs witnessed them).
 
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ struct MatchingEvent {
     from: String,
     /// When the event arrived, in POSIX seconds.
     since: u64,
-    /// `pending`, `signed` or `confirmed`; `held` if the owner's log has forked.
+    /// The state of the event's log entry: `pending`, `signed`, `confirmed` by other hubs, or `held` if the owner's log forked.
     anchoring: String,
     /// The number of other Member States whose logs confirm the event.
     confirmed_by: usize,
@@ -85,7 +85,7 @@ struct MatchingAttribute {
     value: String,
 }
 
-/// Finds the events that contain a value, and reports their anchoring.
+/// Finds the events that contain a value, and reports whether other hubs have witnessed their log entries.
 #[utoipa::path(
     method(get, post),
     path = "/search",
@@ -156,7 +156,7 @@ fn holders(
 }
 
 fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {
-    /// Bounded, because an event is repeated for each value that it holds.
+    /// Maximum length of a name in a result. Bounded, because an event is repeated for each matching value.
     const NAME_CHARS_MAX: usize = 256;
     let text = |value: Option<&Value>| {
         value.and_then(Value::as_str).unwrap_or_default().chars().take(NAME_CHARS_MAX).collect()

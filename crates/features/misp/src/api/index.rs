@@ -21,7 +21,7 @@ pub(super) struct IndexRequest {
     pub(super) criteria: SearchCriteria,
     /// Return only the fields that a pulling server compares.
     pub(super) is_minimal: bool,
-    /// Include tombstones, for a pulling server.
+    /// Include tombstones (empty placeholders for withdrawn or now hidden events), for a pulling MISP server.
     pub(super) is_pull: bool,
 }
 
@@ -48,7 +48,7 @@ struct EventIndexBuilder<'a> {
     reader: &'a EventReader<'a>,
     request: &'a IndexRequest,
     drafts: &'a VisibleDrafts,
-    /// Empty unless a server pulls.
+    /// The account's last fetch of each event. Empty unless the caller is a pulling MISP server.
     fetches: LastFetches,
     index: EventIndexPage,
     /// The top rows so far in the requested order, keyed by sort key and arrival.
@@ -62,7 +62,7 @@ impl AsRef<str> for EventIndexPage {
 }
 
 impl IndexRequest {
-    /// Drafts first, then published events by UUID, then tombstones, unless another order is requested.
+    /// Builds a page of the index. The default order is drafts, then published events by UUID, then tombstones.
     pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &VisibleDrafts) -> Result<EventIndexPage> {
         let criteria = &self.criteria;
         let index = EventIndexPage { body: "[".to_owned(), count: 0 };

@@ -17,7 +17,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum JSON values per body. A parsed value can need a hundred times as much memory as its text.
 const VALUES_MAX: usize = 100_000;
 
-/// The subject of a route, if it has one, and all parameters.
+/// A request's path parameter, if any, and its other parameters from the path, query string and body.
 pub(super) struct MispParams {
     /// The path parameter, for example a UUID.
     pub(super) subject: String,
@@ -73,7 +73,7 @@ impl MispParams {
         }
     }
 
-    /// A name that is repeated, or written `name[]` or `name[0]`, gets a list.
+    /// Adds a parameter. Values are collected in a list if the name is repeated, or written `name[]` or `name[0]`.
     fn add(&mut self, name: &str, value: String) {
         let list = name.strip_suffix(']').and_then(|name| name.rsplit_once('['));
         let list = list.filter(|(_, index)| index.bytes().all(|byte| byte.is_ascii_digit())).map(|(name, _)| name);

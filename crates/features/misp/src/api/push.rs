@@ -31,7 +31,7 @@ struct OfferedEvent {
     timestamp: u64,
 }
 
-/// Servers write a number or a string. Anything else counts as 0, and is not parsed into a tree.
+/// Parses a timestamp given as a number or a string. Any other JSON value counts as 0.
 fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
     let written = <&RawValue>::deserialize(value)?;
     Ok(written.get().trim_matches('"').parse().unwrap_or(0))

@@ -49,16 +49,16 @@ fn advice(quality: &QualityFindings) -> Vec<String> {
         .iter()
         .map(|listed| format!("Likely a false positive: {} is on `{}` ({}).", listed.label, listed.list, listed.entry));
     let guarded = quality.guarded.iter().map(|it| format!("Shared, but never blocked: {} is {}.", it.value, it.reason));
-    let lacks = quality.lacks.iter().map(|lack| format!("It lacks {}: {}.", lack.what, lack.advice));
+    let lacks = quality.lacks.iter().map(|lack| format!("The event lacks {}: {}.", lack.what, lack.advice));
     listed.chain(guarded).chain(lacks).collect()
 }
 
-/// The countries whose hubs receive at least one unit of the event.
+/// The countries whose hubs receive at least one part of the event.
 pub(crate) fn recipients(object: &PublishedObject) -> BTreeSet<&str> {
     object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.as_str()).collect()
 }
 
-/// The reasons why the event's container unit is withheld, which also withholds all its content.
+/// The reasons why the event's top-level fields, and with them all its content, are withheld from other hubs.
 pub(crate) fn reasons(object: &PublishedObject) -> String {
     let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
     let text: BTreeSet<&str> = of_event.map(|held| held.words.as_str()).collect();

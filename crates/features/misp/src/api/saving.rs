@@ -97,7 +97,7 @@ async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> R
 }
 
 async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
-    // Shared, not moved: if the event is put on hold, its organisation still has to see it.
+    // Share the document instead of moving it: if publishing is delayed, a copy is kept for its organisation to read.
     let document = PublishDocument::from(std::mem::take(&mut pending.document));
     let claimed = contribution(api, caller, &pending, ContributionStatus::Published);
     let claim = move |api: &ApiState| {
@@ -136,7 +136,7 @@ fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
     Ok(on_hold.map_or(Ok(()), |on_hold| api.contributions.cancel_hold(on_hold))?)
 }
 
-/// Reverts the claim after a failed publish; returns the error for the caller.
+/// Reverts the ownership claim on an event after a failed publish; returns the error for the caller.
 async fn disclaim(
     api: &Arc<ApiState>,
     claimed: Contribution,

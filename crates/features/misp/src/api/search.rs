@@ -289,8 +289,8 @@ impl RestSearch<'_, '_> {
         out.write_all(self.form.beginning().as_bytes()).map_err(write_failed)?;
         for (before, uuid) in &page.large {
             out.write_all(before).map_err(write_failed)?;
-            // With a slow client this runs much later, so the current version and policy apply. If the event is gone, the response fails
-            // and a retry omits it.
+            // For a slow client this runs much later, so reread the event under the current policy. If it is gone, the response
+            // fails.
             let event = self.reader.refreshed().listed(self.listing(), *uuid)?.ok_or_else(ApiError::interrupted)?;
             self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)??;
         }

@@ -54,7 +54,7 @@ pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<Stri
     Ok(Json(line(&api, &account, group)))
 }
 
-/// The hub's own organisation sees all groups that the hub is in; a constituent sees those of its account.
+/// The sharing groups visible to an account: all of the hub's for its own organisation, else only the account's.
 fn groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
     let snapshot = api.hub.membership();
     let known = snapshot.groups.values().filter(|group| account.kind.is_own() || account.groups.contains(&group.id));

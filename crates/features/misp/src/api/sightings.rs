@@ -192,9 +192,9 @@ impl SightingScope {
 struct SightingWithContext {
     sighting: ServedSighting,
     value: Value,
-    /// If requested.
+    /// The sighted attribute, if requested.
     attribute: Option<Value>,
-    /// If requested; metadata only.
+    /// The event's metadata, if requested.
     event: Option<Value>,
 }
 

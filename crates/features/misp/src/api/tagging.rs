@@ -82,7 +82,7 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
     run_to_completion(work).await
 }
 
-/// Changes local tags of a visible event of another organisation; `None`, without effect, for anything else.
+/// Changes the local tags on another organisation's visible event. For any other target, does nothing and returns `None`.
 async fn on_event_of_others<T: Send + 'static>(
     api: &Arc<ApiState>,
     caller: &Caller,

@@ -32,7 +32,7 @@ pub(super) struct Upload {
     pub(super) subject: String,
     /// Whether to respond with metadata only.
     pub(super) is_brief: bool,
-    /// Whether it is a push by a server that has the whole event.
+    /// Whether the upload is a push from a MISP server, and so contains the whole event.
     pub(super) is_push: bool,
     /// Whether the user agent is a MISP server's.
     pub(super) is_server: bool,

@@ -13,7 +13,7 @@ use super::{ConnectorError, Result};
 /// Maximum clusters fetched per event, tagged ones first. The rest remain plain tags.
 const CLUSTERS_MAX: usize = 200;
 
-/// `None` for a cluster that MISP ships, or that the hub's user may not see.
+/// Custom clusters by UUID; `None` for a cluster that is built into MISP or hidden from the hub's sync user.
 type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
 /// Embeds the event's tagged custom clusters and their related clusters in its document. `creator` is the default creator.

@@ -15,7 +15,7 @@ use crate::reader::{EventContext, EventFingerprint};
 /// Batch size for recording progress on events that have no context.
 const MARKED_MAX: usize = 1_000;
 
-/// Whether the server may lack some of an event's context.
+/// Whether the server may lack some of an event's custom clusters, analyst data or proposals.
 pub(super) fn is_due(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     entry.outcome.is_on_both_sides() && entry.marks().context != digest(entry, fingerprint)
 }
@@ -28,7 +28,7 @@ fn digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
     }
 }
 
-/// Pushes the context of the events that both sides have.
+/// Pushes the custom clusters, analyst data and proposals of events that both this hub and the server have.
 pub(super) async fn push(
     connector: &MispConnector,
     (server, version): (&MispServerClient, &MispServerCapabilities),

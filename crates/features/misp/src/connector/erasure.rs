@@ -24,7 +24,7 @@ impl MispConnector {
         self.follower.removals(handle).await;
     }
 
-    /// Visits the events whose details quote a value.
+    /// Visits the events whose stored sync details contain a value from a data subject request.
     pub(crate) fn search(
         &self,
         needle: &SubjectValueMatcher,

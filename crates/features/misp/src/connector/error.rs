@@ -63,7 +63,7 @@ impl Diagnostic for ConnectorError {
         match self {
             Self::Outbound(error) => error.problem(),
             Self::NoSync => Problem::hinted(
-                "this key cannot push events of others",
+                "this API key cannot push events of other organisations",
                 "give its user the role `Sync user` on the server, or set `push = false`",
             ),
             Self::Store(error) => error.problem(),

@@ -65,9 +65,9 @@ pub(super) async fn check(connector: &MispConnector, source: &PullSource, state:
         } else {
             let name = &connector.config.name;
             let uuid = event.hyphenated();
-            let why = if is_mass_loss { "many events vanished at once, check the key; " } else { "" };
+            let why = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
             let detail =
-                format!("{why}the other hubs still have it: `cresset misp withdraw {name} {uuid}` empties it there");
+                format!("{why}other hubs still have the event: `cresset misp withdraw {name} {uuid}` empties it");
             SyncEntry { detail, ..entry }
         };
         state.record(vec![(event, entry)])?;
@@ -115,7 +115,7 @@ async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry
         for (number, _) in publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|one| one.0 == event)) {
             publisher.cancel_hold(*number)?;
         }
-        // An operator's withdrawal keeps its class, and is not undone when the server publishes the event again.
+        // Leave an operator's withdrawal as it is: it must not be undone when the server publishes the event again.
         match publisher.known_versions(&event)?.last() {
             Some(newest) if newest.is_live_local() => withdrawals.withdraw(&order).map(|_| true),
             _ => Ok(false),
@@ -169,7 +169,7 @@ impl MispConnector {
         let published = contributions.published(&uuid)?.ok_or_else(incomplete)?;
         let version = published.version;
         let document = published.native.ok_or_else(incomplete)?;
-        // Skip the hold window, because the withdrawal below would cancel a held publish.
+        // Skip the hold window (the publishing delay), because the withdrawal below would cancel a delayed publish.
         let at_once = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
         let last = forget_all(&document, now).map_err(ServiceError::integrity)?;
         let last = Contribution::read(last, Creator::IfUnnamed(&host(&self.hub)), uuid, now);

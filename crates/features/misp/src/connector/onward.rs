@@ -15,7 +15,7 @@ pub(super) async fn warnings(server: &MispServerClient) -> Vec<String> {
              pushes"
                 .to_owned(),
         ],
-        Err(error) => vec![format!("its links to other servers cannot be read: {error}")],
+        Err(error) => vec![format!("the server's links to other servers cannot be read: {error}")],
     }
 }
 
@@ -25,7 +25,7 @@ fn warning(link: &Value) -> Option<String> {
     let is_set = |key: &str| ["1", "true"].contains(&text(link, key).as_str());
     (is_set("push") && is_set("internal")).then(|| {
         format!(
-            "it passes TLP:GREEN on to `{}` ({}), a link marked `internal`: safe only if that server serves the same organisations",
+            "the server passes TLP:GREEN on to `{}` ({}), a link marked `internal`: safe only if both serve the same organisations",
             name("name"),
             name("url")
         )

@@ -72,7 +72,6 @@ pub enum SyncOutcome {
 }
 
 impl SyncOutcome {
-    /// Its stable name in reports.
     pub(super) const fn code(self) -> &'static str {
         match self {
             Waiting => "waiting",
@@ -98,7 +97,7 @@ impl SyncOutcome {
         }
     }
 
-    /// Whether the event was offered to the server: then it is never published for that server.
+    /// Whether this hub offered the event to the server. Such an event is never pulled back and published.
     pub(super) const fn was_offered(self) -> bool {
         matches!(self, Pushed | Incomplete | Known | Declined | Failed | Retracted | StillThere)
     }

@@ -74,7 +74,7 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
                 failures.record_success();
             }
             Err(error) => {
-                // Read again: `process` may have marked it as the server's.
+                // Reread the entry: `process` may have recorded the server as the event's owner.
                 let noted = state.get(&event).cloned().unwrap_or(waiting);
                 state.record(vec![(event, noted.failed(SyncOutcome::Waiting, reason(&error)))])?;
                 failures.record_failure(error)?;
@@ -89,7 +89,7 @@ async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncSt
     let basis = basis(connector);
     let is_same_basis = state.mark().basis == basis;
     if !is_same_basis {
-        // Under other rules, or with another version of this program, the outcome may differ.
+        // Retry events that were not shared: under other rules, or with another version of this program, they may be.
         let unshared = state.with(&UNSHARED).into_iter();
         state.record(unshared.map(|(event, entry)| (event, waiting(entry.version, Some(&entry)))).collect())?;
     }
@@ -183,14 +183,14 @@ async fn process(
     }
     let document = match source.event(event).await {
         Ok(Some(document)) => document,
-        Ok(None) => return Ok((SyncOutcome::Gone, "it is listed, but this key cannot fetch it".to_owned())),
+        Ok(None) => return Ok((SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it".to_owned())),
         Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
             return Ok((SyncOutcome::TooLarge, error.to_string()));
         }
         Err(error) => return Err(error),
     };
     if is_converted_copy(event, &document) {
-        return Ok((SyncOutcome::NotOurs, "a hub made it from an object of another format".to_owned()));
+        return Ok((SyncOutcome::NotOurs, "a hub converted this event from an object of another format".to_owned()));
     }
     let document = match source {
         PullSource::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
@@ -236,7 +236,7 @@ async fn process(
         revision.set_version(version);
         document = revision.apply(&document).map_err(|_| ConnectorError::Unreadable("events/view"))?;
     }
-    // Without a Unix user, because a server cannot approve anything.
+    // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
     let ((outcome, detail), earlier) = match &published {
         Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
@@ -263,7 +263,7 @@ fn settled(connector: &MispConnector, event: &ObjectUuid, waiting: &SyncEntry) -
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         let snapshot = connector.hub.membership();
         let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
-        return Ok(Some((SyncOutcome::NotOurs, format!("the hub of {owner} shares it"))));
+        return Ok(Some((SyncOutcome::NotOurs, format!("the hub of {owner} shares this event"))));
     }
     if returning_version(connector, event, waiting)?.is_some() {
         return Ok(None);

@@ -52,7 +52,7 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState, pushes
     let server = MispServerClient::connect(&connector.config)?;
     let version = server.version().await?;
     if !version.takes_others {
-        // The server would record its own organisation as the creator.
+        // Without the sync permission, the server would record the sync user's organisation as each event's creator.
         return Err(ConnectorError::NoSync);
     }
     let mut stages = StageErrors::default();
@@ -175,7 +175,7 @@ async fn push_all(
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
             Ok(None) => {
-                let hidden = failure("it is no longer visible to this connector");
+                let hidden = failure("the event is no longer visible to this connector");
                 state.record(vec![(event, SyncEntry { marks: Some(marks), ..hidden })])?;
             }
             Err(error) => {
@@ -273,7 +273,7 @@ async fn push_event(
 
 /// The outcome of an accepted push, determined by reading back the server's copy.
 fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> SyncEntry {
-    let absent = || Some("the server accepted it, but does not have it: see its audit log".to_owned());
+    let absent = || Some("the server accepted the event, but does not have it: see the server's audit log".to_owned());
     match remote.map_or_else(absent, |remote| MissingOnServer::of(pushed, remote).detail()) {
         Some(detail) => SyncEntry::new(version, SyncOutcome::Incomplete, detail),
         None => SyncEntry::new(version, SyncOutcome::Pushed, ""),

@@ -190,7 +190,7 @@ struct Proposal {
     deleted: Scalar,
 }
 
-/// Some tools write `null` for an empty list.
+/// Deserialises a list, accepting `null` as empty because some tools write that.
 fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }

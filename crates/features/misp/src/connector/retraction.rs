@@ -42,7 +42,7 @@ pub(super) async fn closed(
     let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
     let noted = noted.filter(|(_, entry)| entry.outcome != SyncOutcome::StillThere);
     let note = |(event, entry): (ObjectUuid, &SyncEntry)| {
-        let noted = SyncEntry::new(entry.version, SyncOutcome::StillThere, "it must be removed from the server");
+        let noted = SyncEntry::new(entry.version, SyncOutcome::StillThere, "the server's copy must be removed");
         let marks = Some(SyncProgress { was_pushed: true, context: 0, ..entry.marks() });
         (event, SyncEntry { marks, ..noted })
     };
@@ -95,7 +95,7 @@ async fn retract(
     }
     let Some(mut remote) = server.copy(event).await? else { return gone() };
     if !was_added {
-        return Ok(refused(before.version, "it must be removed, unless the server has it from somebody else"));
+        return Ok(refused(before.version, "the event must be removed, unless another source also sent it"));
     }
     let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
     if !is_to_wait(before) {

@@ -82,7 +82,7 @@ impl MispConnector {
         let pushes = self.config.push && is_listed;
         let run = self.scheduled_sync(if pushes { SyncDirection::Push } else { SyncDirection::Update }).await;
         if outcome.is_err() || (!pushes && run.events.is_empty() && run.error.is_none()) {
-            // The pull is the more informative run for `status`.
+            // Keep the pull's report for `status`, because it is more informative than the push's.
             *self.last.lock() = pulled;
         }
         outcome.map_err(|failure| failure.with_retry_after(run.retry_after)).and(run.outcome())?;
@@ -112,7 +112,7 @@ impl MispConnector {
         );
         let overflow = Problem::hinted(
             format!("no room for {} of the listed events: a connector tracks about 500,000", state.left_out),
-            "list fewer events there, and fetch the others with a second connector",
+            "limit the events that the server lists for this connector, and fetch the others with a second connector",
         );
         self.handle.set_backlog(waiting + state.left_out as u64);
         self.handle.set_problem(if state.left_out > 0 { Some(overflow) } else { (failed > 0).then_some(problem) });

@@ -40,7 +40,7 @@ const VIEW: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelat
 
 const USER: &str = "users/view/me";
 
-/// Without these MISP silently drops tags, or leaves events unpublished.
+/// Permissions that the sync user needs. Without them MISP silently drops tags, or leaves events unpublished.
 const PERMISSIONS: [&str; 5] = ["perm_add", "perm_modify", "perm_publish", "perm_tagger", "perm_tag_editor"];
 
 pub(super) struct MispServerClient {
@@ -362,7 +362,7 @@ pub(super) fn read_key(path: &Path) -> Result<HeaderValue> {
     Ok(key)
 }
 
-/// MISP writes numbers as text or as numbers.
+/// Parses a number that MISP may write as a JSON string or number.
 pub(super) fn number(value: Option<&RawValue>) -> Option<u64> {
     value?.get().trim_matches('"').parse().ok()
 }
@@ -435,7 +435,7 @@ fn check_status(what: &'static str, response: OutboundResponse) -> Result<Outbou
     Err(ConnectorError::Refused { status, what, message, retry_after })
 }
 
-/// Truncates a server's text and keeps it on one line, so that it cannot forge a hint of this hub.
+/// Truncates a server's text and keeps it on one line, so that it cannot fake a `hint:` line in this hub's output.
 pub(super) fn quote(text: &str) -> String {
     text.chars().take(QUOTE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }

@@ -28,7 +28,7 @@ pub(super) struct PushBacklog {
     pub(super) checkpoint: ReadCheckpoint,
     /// Events that needed work in the last round, whether or not it succeeded.
     pub(super) unfinished: BTreeSet<ObjectUuid>,
-    /// Whether it covers events that were never pushed.
+    /// Whether the backlog also includes events that were never pushed.
     pub(super) has_offers: bool,
 }
 
@@ -45,7 +45,7 @@ pub struct SyncEntry {
     /// A human-readable reason for the outcome.
     #[n(2)]
     pub detail: String,
-    /// Whether this hub published this or an earlier version for the server, and not for somebody else.
+    /// Whether this hub published this or an earlier version on the server's behalf, which makes the server its owner.
     #[cbor(n(3), skip_if = "Not::not")]
     pub is_theirs: bool,
     /// Failed attempts to fetch, publish or push the event. Events with the most failures are tried last.
@@ -69,7 +69,7 @@ pub struct SyncProgress {
     /// Whether any version of the event was pushed.
     #[n(0)]
     pub was_pushed: bool,
-    /// Digest of what policy showed the server.
+    /// Digest of the event's parts that policy allowed the server to see.
     #[n(1)]
     pub view: u64,
     /// Digest of the sightings that were pushed.

@@ -64,7 +64,7 @@ pub(super) fn emptied(
         ("uuid", portable_uuid(event).hyphenated().into()),
         ("info", DELETED.into()),
         ("timestamp", remote.saved.saturating_add(1).to_string().into()),
-        // It reaches the organisation's other servers only if it is published.
+        // MISP forwards the emptied event to the organisation's other servers only if it is published.
         ("published", true.into()),
         ("locked", true.into()),
         ("distribution", OWN_ORGANISATION.into()),
@@ -262,7 +262,7 @@ struct EffectiveLabels {
 const TLP: [&[&str]; 5] =
     [&["tlp:clear", "tlp:white"], &["tlp:green"], &["tlp:amber"], &["tlp:amber+strict"], &["tlp:red"]];
 const PAP: [&[&str]; 4] = [&["pap:clear", "pap:white"], &["pap:green"], &["pap:amber"], &["pap:red"]];
-/// PAP:AMBER applies without a label.
+/// The labels assumed for an unlabelled element: the weakest TLP, and PAP:AMBER.
 const UNLABELLED: EffectiveLabels = EffectiveLabels { tlp: 0, pap: 2 };
 
 impl EffectiveLabels {

@@ -37,7 +37,7 @@ impl Contributions {
         authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
     }
 
-    /// Hashes of the units that are TLP:RED or marked differently from their event.
+    /// Hashes of the event's parts that are TLP:RED or marked differently from the event.
     fn restricted_units(&self, document: &[u8], hasher: &RandomState) -> Option<HashSet<u64>> {
         let units = self.publisher.parse_one(document).ok()?.units;
         let event = units.of_kind(UnitKind::Container).next()?.marking.clone();

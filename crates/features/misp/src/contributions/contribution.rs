@@ -69,7 +69,7 @@ pub enum ContributionStatus {
     /// Rejected by an operator, with the reason.
     #[n(2)]
     Refused(#[n(0)] String),
-    /// It is released when its hold window ends.
+    /// Accepted for publishing, and sent when its hold window (a delay that allows cancelling) ends.
     #[n(3)]
     OnHold,
     /// It is published, and there is no newer draft.
@@ -95,10 +95,10 @@ pub enum ContributionError {
     /// The event's hold window has just ended.
     #[error("This event is being released: try again in a minute.")]
     BeingReleased,
-    /// A held publish can only be cancelled as a whole.
+    /// The event is part of a delayed publish of several objects, which can only be cancelled as a whole.
     #[error("This event is on hold together with others: an operator of this hub can cancel the hold.")]
     HeldWithOthers,
-    /// Held publishes cannot be read.
+    /// The queue of delayed publishes cannot be read.
     #[error("{0}")]
     Hold(String),
     /// A database error.

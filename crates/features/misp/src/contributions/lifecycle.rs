@@ -1,4 +1,4 @@
-//! Keeps contributions consistent with the hub's held and published objects.
+//! Keeps contributions consistent with the objects that the hub has published or put on hold (delayed before sending).
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ impl Contributions {
         self.locks.try_lock(event)
     }
 
-    /// Updates an entry whose hold has since been released or cancelled. Returns `None` if the entry no longer exists.
+    /// Updates an entry whose delayed publish has since been sent or cancelled. Returns `None` if the entry no longer exists.
     pub fn refresh(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Contribution { event, version, published, ref state, .. } = entry.contribution;
         let awaited = match state {
@@ -91,7 +91,7 @@ impl Contributions {
         Ok(!self.publisher.known_versions(event)?.is_empty())
     }
 
-    /// Cancels the hold of an event before it is changed: a version that its author has corrected must not be released.
+    /// Cancels an event's delayed publish before an edit, so that the uncorrected version is not sent.
     pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<()> {
         let object = (on_hold.event, on_hold.version);
         for (number, held) in self.holds()?.into_iter().filter(|(_, held)| held.objects.contains(&object)) {

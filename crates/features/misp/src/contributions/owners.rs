@@ -1,4 +1,4 @@
-//! Contributions in the hub's register of owners.
+//! Records which organisation owns each contributed event in the hub's register of object owners.
 
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::datasets::Dataset;
@@ -9,7 +9,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::{Contribution, ContributionEntry, ContributionError, ContributionStatus, Contributions, Result};
 
-/// Set once the register has the events that were published before it existed.
+/// Key of the flag that is set once the owners of earlier events have been migrated to the owner register.
 const REGISTERED: &str = "owners-registered";
 
 pub(crate) fn claim_of(
@@ -33,7 +33,7 @@ impl Contributions {
         Ok(self.queue.claim(new)?)
     }
 
-    /// Reverts a claim when nothing was published.
+    /// Reverts an ownership claim if the event was not published after all.
     pub fn disclaim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<(), ServiceError> {
         self.queue.disclaim(claimed, before)?;
         self.publisher.disclaim(&claim_of(claimed.event, claimed.organisation, None))

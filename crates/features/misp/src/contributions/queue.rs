@@ -27,7 +27,6 @@ type ContributionIndex = BTreeMap<(ObjectUuid, ObjectUuid), ContributionEntry>;
 /// Every contribution of this hub.
 pub struct ContributionQueue {
     stored: DocumentQueue,
-    /// Loaded on first use.
     index: parking_lot::Mutex<Option<ContributionIndex>>,
 }
 
@@ -77,7 +76,7 @@ impl ContributionQueue {
             let entry =
                 ContributionEntry { number: self.stored.push(codec::encode(&contribution), document)?, contribution };
             if let Some(before) = index.insert(key(&entry.contribution), entry.clone()) {
-                // A crash before this leaves both; the newer one wins.
+                // A crash before this removal leaves both entries; the newer one is used when loading.
                 self.stored.remove(&[before.number])?;
             }
             Ok(entry)

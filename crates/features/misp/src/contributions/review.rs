@@ -93,7 +93,7 @@ impl Contributions {
         Ok((self.summary(accounts, &entry)?, self.submitted_document(&entry)?))
     }
 
-    /// [`Self::publish`] exactly as a plan file says, with the approvals of that plan.
+    /// Like [`Self::publish`], but follows a saved release plan exactly and uses that plan's approvals.
     pub async fn publish_planned(
         self: &Arc<Self>,
         operator: Option<u32>,
@@ -125,7 +125,7 @@ impl Contributions {
                 "`cresset contribution refuse {id}`; the other event may be hidden from the author, so do not mention it"
             )));
         }
-        // If it is put on hold, its author still has to see it.
+        // Keep a copy, so that the author can still read the event if publishing is delayed.
         let copy = native.clone().into();
         let before = self.claim(&contribution)?;
         let report = self.publisher.publish(operator, [plan, native].concat(), query).await;
@@ -160,14 +160,14 @@ impl Contributions {
 
     fn locked_submission(&self, id: u64) -> Result<(ContributionEntry, EventLock), ServiceError> {
         let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or_else(|| {
-            ServiceError::not_yet("its author is changing it").hint("look at `cresset contribution list` in a moment")
+            ServiceError::not_yet("the author is editing it").hint("look at `cresset contribution list` in a moment")
         })?;
         // Look it up again under the lock, since an edit in the meantime changes the id.
         Ok((self.submission(id)?, lock))
     }
 
     fn submitted_document(&self, entry: &ContributionEntry) -> Result<Vec<u8>, ServiceError> {
-        self.queue.document(entry)?.ok_or_else(|| ServiceError::not_found("its document"))
+        self.queue.document(entry)?.ok_or_else(|| ServiceError::not_found("the contribution's document"))
     }
 
     fn summary(&self, accounts: &Accounts, entry: &ContributionEntry) -> Result<ContributionSummary> {

@@ -1,4 +1,4 @@
-//! Objects of other formats as read-only events, converted from what policy shows of them.
+//! Serves objects of other formats as read-only MISP events, converted from the parts that policy allows.
 //!
 //! Search, view and index include all formats. Pulling servers, the feed and connectors get only the formats that the operator has
 //! chosen, because the volume could overload a MISP server.
@@ -30,7 +30,7 @@ pub(super) fn is_converted(handle: &ObjectHandle) -> bool {
 }
 
 impl EventReader<'_> {
-    /// Also reads objects of other formats that show an indicator. Not for requests that change an event.
+    /// A reader that also serves objects of other formats with a visible indicator. Not for requests that change an event.
     pub(crate) fn with_other_formats(&self) -> Self {
         Self { objects: self.objects.of_all_formats(), ..self.clone() }
     }
@@ -73,7 +73,7 @@ impl EventReader<'_> {
         let convert = if self.server_formats.is_some() { to_misp_for_server } else { to_misp };
         let event = convert(self.events.access.formats(), authorised.view());
         let event = event.map_err(|error| log_rebuild_error(&handle.object.uuid, error)).ok()??;
-        // Servers number elements themselves.
+        // MISP servers assign their own numeric ids, so register ids only for other clients.
         if self.server_formats.is_none() {
             self.events.ids.register_event(&self.objects, grant, &event.view);
         }

@@ -53,7 +53,7 @@ pub struct EventReader<'a> {
     pub(crate) account: &'a Account,
     pub(super) objects: Reader<'a>,
     pub(super) local_tags: Arc<OrganisationTags>,
-    /// Reads annotation events in place of ordinary ones: see [`Self::for_event`].
+    /// Whether to read annotation events (containers for notes and proposals) instead of ordinary ones: see [`Self::for_event`].
     pub(super) of_annotations: bool,
     /// When reading for a MISP server, the other formats that it receives as events.
     pub(super) server_formats: Option<Arc<[EventFormat]>>,
@@ -156,7 +156,7 @@ impl<'a> EventReader<'a> {
         Self { objects: self.objects.refreshed(), local_tags, ..self.clone() }
     }
 
-    /// See [`Reader::without_pap`]: its results must not be served.
+    /// A reader that ignores PAP; see [`Reader::without_pap`]. Its results must not be served.
     pub(crate) fn without_pap(&self) -> Self {
         Self { objects: self.objects.without_pap(), ..self.clone() }
     }

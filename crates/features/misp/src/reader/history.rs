@@ -27,7 +27,7 @@ pub(crate) struct PulledEvent {
     /// Whether sharing groups are described to the account.
     has_groups: bool,
     is_feed: bool,
-    /// See [`timestamps`](super::timestamps).
+    /// The timestamp to serve the event with; see [`timestamps`](super::timestamps).
     timestamp: u64,
     /// How it differs from earlier versions.
     pub(crate) history: EventHistory,
@@ -36,7 +36,7 @@ pub(crate) struct PulledEvent {
 }
 
 impl PulledEvent {
-    /// Its portions, prepared for a server.
+    /// The event in portions (subsets of its elements), converted for a MISP server.
     pub(crate) fn portions(&self) -> impl Iterator<Item = Option<ServedEvent>> {
         prepared(&self.event, self.has_groups, self.is_feed).map(|portion| {
             let mut portion = portion?;
@@ -45,7 +45,7 @@ impl PulledEvent {
         })
     }
 
-    /// Whether everything in it is deleted or removed.
+    /// Whether all of the event's elements are deleted or removed.
     pub(crate) fn is_over(&self) -> bool {
         match self.history.has_removals() {
             true => !self.event.readable().any(|portion| portion.has_live_content()),
@@ -123,7 +123,7 @@ impl EventReader<'_> {
         Ok(Some(PulledEvent { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
     }
 
-    /// The visible part of an event that a connector is about to push. Records its outline.
+    /// The visible part of an event that a connector is about to push. Records which elements it contains.
     pub(crate) fn for_push(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
         let Some(handle) = self.handle(event)? else { return Ok(None) };
         let Some((grant, event)) = self.visibility(&handle)?.grant().zip(self.content(&handle)?) else {
@@ -133,7 +133,7 @@ impl EventReader<'_> {
         Ok(Some(event))
     }
 
-    /// What the account could see in these versions. A withdrawal counts as an empty version after the withdrawn one.
+    /// Builds the history of what the account could see in these versions. A withdrawal counts as a further, empty version.
     fn replay(
         &self,
         event: &ObjectUuid,

@@ -71,7 +71,7 @@ impl EventReader<'_> {
         if unused.is_empty() { Ok(()) } else { outlines.release(event, unused) }
     }
 
-    /// The outlines of what the account's server got of an event, by version.
+    /// The outlines (element UUIDs and timestamps) of each version of an event that the account's server received.
     pub(super) fn outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, EventOutline)>, StoreError> {
         let outlines = &self.events.outlines;
         let mut found = Vec::<(ObjectVersion, Vec<u8>)>::new();

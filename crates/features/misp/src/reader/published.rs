@@ -19,7 +19,7 @@ use super::view::log_rebuild_error;
 use super::{EventReader, EventView, MispEventService};
 use crate::organisations::{host, member};
 
-/// For events with at least this many units, a brief response registers only the ids that it may show.
+/// For events with at least this many parts, a metadata-only response registers only the numeric ids that it may show.
 const LAZY_IDS_UNITS_MIN: usize = 10_000;
 
 /// An event's cached index entry. It has no local tags, because the cache is shared between organisations.
@@ -32,7 +32,7 @@ impl Memo for CachedIndexEntry {
 }
 
 impl<'a> EventReader<'a> {
-    /// Visits the index line of each visible event that may meet a selection, in the order of their UUIDs.
+    /// Visits the index entry of each visible event that may match `selection`, in UUID order.
     pub(crate) fn index(
         &self,
         selection: &IndexSelection,

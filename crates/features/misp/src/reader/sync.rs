@@ -97,7 +97,7 @@ impl EventReader<'_> {
         Ok(all)
     }
 
-    /// The event that a visible annotation event refers to, and the annotation event's grant.
+    /// The event that a visible annotation event refers to, and the account's read permission for the annotation event.
     fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
         let about = self.index_line(handle)?.and_then(|line| line.annotated_event());
         Ok(about.zip(self.visibility(handle)?.grant()))

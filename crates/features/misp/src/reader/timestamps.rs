@@ -134,7 +134,7 @@ impl EventReader<'_> {
         Ok(self.events.last_served(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
     }
 
-    /// Changes whenever a fetch changes the timestamps in the account's lists.
+    /// A token that changes whenever a fetch changes the timestamps in the account's event lists.
     pub(super) fn fetch_mark(&self) -> Result<Vec<u8>, StoreError> {
         Ok(self.events.served.get(&self.served_prefix())?.unwrap_or_default())
     }

@@ -41,7 +41,7 @@ impl EventView {
         self
     }
 
-    /// For a caller that needs only the event's own fields: the elements of a large event are not rebuilt.
+    /// Reduces a large event to its top-level fields, which avoids rebuilding its elements.
     pub(crate) fn brief(self) -> Self {
         match self {
             Self::Large(event) => Self::Large(Box::new(LargeEventView { is_brief: true, ..*event })),
@@ -78,7 +78,7 @@ impl EventView {
         }
     }
 
-    /// Its portions, as [`EventPortions::iter`] makes them.
+    /// Iterates over the event in portions (subsets of its elements); see [`EventPortions::iter`].
     pub(crate) fn portions(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
         let (small, large) = match self {
             Self::Small(event) => (Some(Ok(Cow::Borrowed(event.as_ref()))), None),
@@ -87,7 +87,7 @@ impl EventView {
         small.into_iter().chain(large.into_iter().flatten())
     }
 
-    /// Its portions, up to the first that cannot be rebuilt.
+    /// Like `portions`, but stops at the first portion that cannot be rebuilt.
     pub(crate) fn readable(&self) -> impl Iterator<Item = Cow<'_, ServedEvent>> {
         self.portions().map_while(Result::ok)
     }

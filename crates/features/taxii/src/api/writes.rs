@@ -100,7 +100,7 @@ pub(super) async fn delete(State(server): Server, call: TaxiiRequest) -> Result<
     Err(error)
 }
 
-/// The work is finished even if the client disconnects.
+/// Runs a write on a blocking thread, and finishes it even if the client disconnects.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {

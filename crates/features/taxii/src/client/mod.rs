@@ -115,7 +115,7 @@ pub struct Poller {
     config: SourceConfig,
     hub: HubInfo,
     writer: Arc<TaxiiWriter>,
-    /// Encrypted: the causes of rejections may quote objects.
+    /// Stored poll states. Encrypted, because rejection reasons may quote objects.
     states: KeyValueStore,
     publisher: Arc<Publisher>,
     pub(crate) handle: ConnectorHandle,
@@ -186,7 +186,7 @@ impl Poller {
 
     async fn poll_once(&self, from_start: bool) -> Result<Result<(), ConnectorFailure>, StoreError> {
         let mut state = self.status()?.state;
-        // Take the saved pass, so that a cancelled poll restarts from the stored position.
+        // Take the interrupted poll's cursor, so that a cancelled poll restarts from the stored position.
         let mut interrupted = self.interrupted.lock().take();
         if from_start {
             (state.added_after, state.resume, interrupted) = (None, None, None);
@@ -220,7 +220,7 @@ impl Poller {
         let now = self.hub.now().0;
         let since = *state.failing_since.get_or_insert(now);
         let is_overdue = error.cause != PollErrorKind::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
-        // A report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
+        // A STIX report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
         if is_overdue && received > 0 {
             self.store(state, &mut pass).await?;
         }
@@ -269,7 +269,7 @@ impl Poller {
         Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 
-    /// Stores the objects of the batch as one document, and then the position.
+    /// Stores the batch's objects as one document, then saves the polling position.
     async fn store(&self, state: &mut PollState, pass: &mut PollCursor) -> Result<(), PollError> {
         let pages = std::mem::take(&mut pass.batch).pages;
         if pages.is_empty() {

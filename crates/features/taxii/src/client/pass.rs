@@ -88,7 +88,7 @@ impl PollCursor {
         let RemotePage { body, objects, more, next, first, last } = page;
         let mut hasher = DefaultHasher::new();
         body.hash(&mut hasher);
-        // With one token for all pages, only the content shows a loop.
+        // If the server reuses one `next` token for all pages, a loop can only be detected by repeated content.
         if self.previous.replace(hasher.finish()) == self.previous {
             return Err("the server sends the same page again and again");
         }

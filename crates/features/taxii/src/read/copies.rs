@@ -33,7 +33,7 @@ pub(crate) struct VisibleDocument {
     pub(crate) handle: ObjectHandle,
 }
 
-/// Newest first.
+/// Documents that the reader may see, newest first.
 pub(super) type VisibleDocuments = Vec<Rc<VisibleDocument>>;
 
 /// Read state and caches for one request.

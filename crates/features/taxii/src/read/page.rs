@@ -81,7 +81,6 @@ impl CollectionPage {
     }
 }
 
-/// A page that is being filled.
 struct PageBuilder<'s> {
     collection: &'s Collection,
     filter: &'s TaxiiFilter,

@@ -28,11 +28,11 @@ const POSITION: &str = "position";
 const ROW_BYTES_MAX: usize = 1_024;
 const CHANGES_PAGE: usize = 1_024;
 const SLOTS_PAGE: usize = 128;
-/// The most STIX objects that one unit of another format converts to.
+/// Maximum number of STIX objects produced by converting one unit (separately disclosable part) of another format.
 const CONVERTED_PER_UNIT: u64 = 4;
-/// Room for objects without a unit, such as marking definitions.
+/// Extra `date_added` values for objects that conversion adds, such as marking definitions.
 const SPARE_MICROS: u64 = 32;
-/// Upper bound of the random gap before a slot.
+/// Upper bound of the random gap before each document's `date_added` range.
 const GAP_MICROS: u64 = 256;
 
 /// The range of `date_added` values assigned to a document.
@@ -43,7 +43,7 @@ pub(crate) struct TimelineSlot {
     pub(super) document: ObjectUuid,
     #[n(1)]
     pub(super) version: ObjectVersion,
-    /// The document's log entry. A later entry for the same version reveals more units.
+    /// The document's log entry. A later entry for the same version discloses more of its parts.
     #[n(2)]
     leaf: LeafIndex,
     #[n(3)]
@@ -80,7 +80,7 @@ struct TimelinePosition {
 
 type TimelineWrites = Vec<(String, Option<Vec<u8>>)>;
 
-/// The slots of all documents, hidden ones included.
+/// The slots (`date_added` ranges) of all documents, including hidden ones.
 pub(crate) struct Timeline {
     hub: HubInfo,
     access: Arc<AccessService>,
@@ -150,7 +150,7 @@ impl Timeline {
         Ok(documents)
     }
 
-    /// Moves a document to the end if it is new or `is_released`, and removes it if it is withdrawn.
+    /// Assigns the newest slot to a document that is new or whose embargo ended (`is_released`); removes a withdrawn one.
     fn place(
         &self,
         document: &ObjectUuid,

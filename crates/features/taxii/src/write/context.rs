@@ -1,4 +1,4 @@
-//! Finds the known objects of an envelope on which the markings of its new ones depend.
+//! Finds the already stored objects in a TAXII envelope that affect the markings of its new objects.
 
 use std::collections::{BTreeSet, HashMap};
 

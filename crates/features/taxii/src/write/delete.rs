@@ -211,7 +211,7 @@ impl TaxiiWriter {
             if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {
                 let name = if own.shown.with_id(&object.id).next().is_some() { &*object.id } else { "another object" };
                 return Err(ServiceError::usage(format!(
-                    "{name} takes its marking from the object: delete that first"
+                    "{name} takes its marking from the object to be deleted: delete the dependent object first"
                 )));
             }
         }

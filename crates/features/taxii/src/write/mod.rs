@@ -59,7 +59,7 @@ struct DocumentOwnerRecord {
     account: AccountId,
 }
 
-/// A normalised bundle that is about to be stored.
+/// A normalised STIX bundle that is about to be stored.
 struct DraftBundle {
     uuid: ObjectUuid,
     native: Arc<Vec<u8>>,
@@ -67,10 +67,10 @@ struct DraftBundle {
     objects: usize,
 }
 
-/// Which intake steps a bundle needs.
+/// Which preparation steps a STIX bundle needs.
 #[derive(Clone, Copy)]
 enum IntakeSteps {
-    /// Validation, a version, and this label for objects that state no TLP.
+    /// Validate, assign a version, and apply this label to objects that state no TLP.
     Full(Option<Tlp>),
     /// Only assign a version, because the objects are already validated.
     Numbering,
@@ -80,11 +80,11 @@ enum IntakeSteps {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BundleReleaseMode {
-    /// By an operator.
+    /// Published after an operator's review.
     AfterReview,
-    /// Under policy, after the configured hold window.
+    /// Published under policy, after the configured hold window (a delay that allows cancelling).
     AfterHold,
-    /// Under policy; for content that was released before.
+    /// Published under policy without delay; for content that was published before.
     AtOnce,
 }
 
@@ -160,7 +160,7 @@ impl TaxiiWriter {
 
     /// A draft as it would be published after the documents in `without` are withdrawn; never to be served.
     fn view(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<VerifiedView> {
-        // The tree is not stored, so its seed need not be secret.
+        // This Merkle tree is never stored, so its seed need not be secret.
         let seed = AttributeSeed::new([0; 32]);
         let view = VerifiedView::of_own(self.publisher.parse_stix(&draft.native, without)?, Suite::Hybrid2026, seed);
         view.map_err(|_| ServiceError::internal("a STIX bundle cannot be read"))

@@ -1,4 +1,4 @@
-//! Documents that wait for an operator or for the end of a hold window. A deletion or a stricter TLP must reach them too.
+//! Finds documents that await review or a publishing delay, because deletions and stricter TLPs must apply to them too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

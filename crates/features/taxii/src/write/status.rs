@@ -92,13 +92,13 @@ impl TaxiiStatusStore {
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
             // Check the queues in the order in which a document moves through them, so that a concurrent move is not missed.
             let (list, message) = if self.context.submissions.waiting()?.iter().any(|(_, it)| it.object == uuid) {
-                (&mut pendings, Some("It waits for an operator of this hub."))
+                (&mut pendings, Some("The object waits for review by an operator of this hub."))
             } else {
                 let held = self.context.publisher.held().map_err(ServiceError::internal)?;
                 let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
                 match self.context.publisher.known_versions(&uuid)?.is_empty() {
                     false => (&mut successes, note.as_deref()),
-                    true if is_held => (&mut pendings, Some("It is released when its hold window ends.")),
+                    true if is_held => (&mut pendings, Some("The object is released when its hold window ends.")),
                     true => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
                 }
             };

@@ -1,4 +1,4 @@
-//! Finds the objects of an envelope that are on the hub's suppression list, so that they can be rejected individually.
+//! Finds posted objects on the suppression list (content barred from republishing), so they can be rejected individually.
 
 use std::collections::HashSet;
 
@@ -22,7 +22,7 @@ impl TaxiiWriter {
         let mut screening = self.publisher.suppressions.screening()?;
         let destroyed = self.destroyed_before()?;
         let cause = |object: &PostedObject<'_>| {
-            // Every producer uses the same definitions.
+            // Never suppress definition objects, because every producer uses the same ones.
             if is_definition(&object.detail.id) {
                 return Ok(None);
             }

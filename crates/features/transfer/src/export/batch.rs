@@ -1,4 +1,4 @@
-//! Collects the contents of one transfer file by comparing possibly changed objects with the ledger.
+//! Collects one transfer file's contents by comparing possibly changed objects with the ledger (the record of what was sent).
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use super::ledger::{ExportLedger, FeedPositions};
 const ITEMS_MAX: usize = 2_048;
 /// Maximum time spent filling a file, which bounds the delay of its first items.
 const GATHER_MAX: Duration = Duration::from_secs(2);
-/// Objects that are examined between two stored positions.
+/// Number of objects examined between updates of the change feed position.
 const PAGE: usize = 256;
 const REMOVALS_PAGE: usize = 4_096;
 /// Intervals between full scans, which catch changes that the feed omits. The shorter one applies under time-dependent rules.
@@ -52,7 +52,7 @@ pub(super) struct CollectedFile {
     pub(super) bytes: u64,
     /// The range of files whose resend this file completes.
     pub(super) fills: Option<FileNumberRange>,
-    /// Whether nothing is left for another step.
+    /// Whether all pending work fit into this file.
     pub(super) is_complete: bool,
     /// The error message for an object that cannot fit into any file.
     pub(super) refused: Option<String>,
@@ -150,7 +150,7 @@ impl ExportCollector<'_, '_> {
         Ok(true)
     }
 
-    /// Adds an object's pending withdrawals and view to the file. Returns `false` if some must wait for the next file.
+    /// Adds an object's pending withdrawals and permitted content to the file. Returns `false` if some must wait for the next.
     fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.entry(uuid)?;
         let number = self.number();
@@ -190,7 +190,7 @@ impl ExportCollector<'_, '_> {
         Ok(has_room)
     }
 
-    /// Tries to send a view. Returns `false` if the file is full.
+    /// Tries to add the receiver's view of an object to the file. Returns `false` if the file is full.
     fn offer(
         &mut self,
         uuid: &ObjectUuid,
@@ -206,7 +206,7 @@ impl ExportCollector<'_, '_> {
         } else if entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version) {
             AddObjectOutcome::Withheld
         } else {
-            // The receiver would reject this origin. If a roster reinstates it, the resulting sweep finds the object again.
+            // The receiver would reject objects of this origin hub. If a roster reinstates it, a full scan finds the object again.
             return Ok(true);
         };
         match outcome {

@@ -65,7 +65,7 @@ impl ExportConfig {
         match earlier.iter().find(|other| other.key().is_ok_and(|theirs| theirs.receiver == key.receiver)) {
             None => Ok(key),
             Some(other) => Err(Problem::hinted(
-                format!("its key belongs to the same hub as that of `{}`", other.name),
+                format!("its `key_file` is for the same receiving hub as transfer `{}`", other.name),
                 "only one transfer per receiving hub is allowed; remove one of the sections",
             )),
         }

@@ -1,4 +1,4 @@
-//! The export ledger's entry for one object.
+//! The record of what was sent to a receiver about one object.
 
 use cresset_hub::access::{DeliveredVersions, TransferDisclosure};
 use cresset_hub::withdrawal::{Class, is_stronger_class};
@@ -6,19 +6,19 @@ use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
-/// The views and withdrawals of one object that were sent, and any pending work.
+/// The content and withdrawals that were sent for one object, and any pending work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct ExportEntry {
     #[n(0)]
     pub(super) delivered: DeliveredVersions,
-    /// Sent withdrawals. No entry subsumes a later one.
+    /// The withdrawals sent so far, omitting any that an earlier one already covers.
     #[n(1)]
     pub(super) withdrawals: Vec<SentWithdrawal>,
     /// The last file that mentioned the object, unless a resend has replaced that file.
     #[n(2)]
     pub(super) file: Option<u64>,
-    /// Whether the receiver may have missed the last view sent.
+    /// Whether the receiver may have missed the content last sent for this object.
     #[n(3)]
     pub(super) is_lost: bool,
     /// When to examine the object again.
@@ -68,7 +68,7 @@ impl ExportEntry {
         self.file = Some(withdrawal.file);
     }
 
-    /// Whether the receiver needs this view.
+    /// Whether the receiver lacks this view (the disclosed parts of one object version) and would accept it.
     pub(super) fn lacks(&self, view: &TransferDisclosure) -> bool {
         // After a withdrawal for personal data or by legal order, the receiver never accepts any part of that version again.
         let bars = |known: &SentWithdrawal| {

@@ -64,7 +64,7 @@ pub(super) struct ExportJob {
 struct TransientExportState {
     /// Whether the ledger has been reconciled with this hub's log.
     is_recovered: bool,
-    /// Whether a sweep has begun since start-up. One is needed because the program or its settings may have changed.
+    /// Whether a full scan has begun since start-up. One is needed because the program or its settings may have changed.
     has_swept: bool,
     /// The log size when signing last timed out. No further records are added until the log is signed up to this size.
     unsigned: TreeSize,
@@ -194,7 +194,7 @@ impl ExportJob {
             return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
         }
         if writer.signed.is_some_and(|head| head.size < memory.unsigned) {
-            return Err(Problem::hinted("the log is not signed at the moment", "`cresset status` shows why").into());
+            return Err(Problem::hinted("this hub is not signing its log now", "`cresset status` shows why").into());
         }
         if !memory.is_recovered {
             memory.is_recovered = recovery::advance(ledger, log, &directory)?;
@@ -222,14 +222,14 @@ impl ExportJob {
         drop(permit);
         memory.notices.refresh(log, &self.context.withdrawals, ledger)?;
         if let Some(refused) = &gathered.refused {
-            memory.refused = Some(Problem::hinted(refused, "its owner can publish it in smaller parts"));
+            memory.refused = Some(Problem::hinted(refused, "the object's owner can publish it in smaller parts"));
         }
         let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
         let is_silent = ledger.state.written.is_none_or(|(_, at)| now.0.abs_diff(at.0) >= HEARTBEAT_S);
         let has_rosters = ledger.state.rosters != Some(rosters);
         let has_news = has_rosters || memory.notices.are_unsent || !gathered.draft.is_empty();
         if is_silent || has_news || gathered.fills.is_some() {
-            // Rosters are repeated for a receiver that may have missed files, and so are the notices.
+            // Repeat the notices whenever the rosters are repeated, for a receiver that may have missed files.
             memory.notices.add_to(&mut gathered.draft, has_rosters);
             ledger.state.rosters = Some(rosters);
             let file =

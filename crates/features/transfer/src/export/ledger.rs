@@ -1,4 +1,4 @@
-//! The stored state of the transfer to one receiver. It holds no content.
+//! The export ledger: the stored record of what was sent to one receiver. It holds no object content.
 
 use std::collections::BTreeMap;
 
@@ -45,16 +45,16 @@ pub(super) struct ExportState {
     /// The ranges of files being resent, sorted and disjoint.
     #[n(4)]
     pub(super) resends: Vec<FileNumberRange>,
-    /// `None` before the first step.
+    /// The positions in the change feed; `None` before the first step.
     #[n(5)]
     pub(super) positions: Option<FeedPositions>,
-    /// The setting that chose the account, and its id.
+    /// The `account` setting, and the id of the account that it resolved to.
     #[n(6)]
     pub(super) account: Option<(String, String)>,
     /// The last link type and TLP ceiling that the roster allowed.
     #[n(7)]
     pub(super) boundary: Option<TransferBoundary>,
-    /// `None` if the next file needs the whole chain.
+    /// The rosters sent so far; `None` if the next file needs the whole roster chain.
     #[n(8)]
     pub(super) rosters: Option<SentRosters>,
     /// Sizes of each log's checkpoints in the last files.
@@ -65,7 +65,7 @@ pub(super) struct ExportState {
     pub(super) repeat_from: String,
     #[n(11)]
     pub(super) totals: ExportTotals,
-    /// `None` unless the hub was restored.
+    /// The period whose files a restore has left unrecorded; `None` unless the hub was restored.
     #[n(12)]
     pub(super) lost: Option<LostPeriod>,
 }
@@ -92,16 +92,16 @@ impl LostPeriod {
 pub(super) struct FeedPositions {
     #[n(0)]
     pub(super) changes: String,
-    /// Runs ahead, so that a withdrawal does not wait behind a bulk import.
+    /// A separate feed cursor for withdrawals, so that they are not delayed by a bulk import.
     #[n(1)]
     pub(super) removals: String,
     /// The cursor of the running full scan, if any.
     #[n(2)]
     pub(super) sweep: Option<String>,
-    /// When the last pass began or ended.
+    /// When the last full scan began or ended.
     #[n(3)]
     pub(super) swept: UnixSeconds,
-    /// A digest of the access rules and roster used by the last pass. A change starts a new pass.
+    /// A digest of the access rules and roster used by the last full scan. A change starts a new scan.
     #[cbor(n(4), with = "minicbor::bytes")]
     pub(super) basis: [u8; 32],
 }

@@ -11,10 +11,10 @@ use cresset_provenance::StoreError;
 
 use super::ledger::ExportLedger;
 
-/// Blind withdrawals start this long before the lost period, because an object can be sent until its withdrawal reaches this hub.
+/// Digest-only withdrawals also cover this long before the lost period, since a withdrawal takes time to reach this hub.
 const WITHDRAWAL_DELAY_S: u64 = 86_400;
 
-/// The current notices. They are derived again after a restart.
+/// The digest-only (blind) withdrawals and suspensions to include in files. They are derived again after a restart.
 #[derive(Default)]
 pub(super) struct TransferNotices {
     blind: Vec<BlindWithdrawal>,

@@ -57,7 +57,7 @@ pub(super) fn advance(
     Ok(is_done)
 }
 
-/// Returns the number of leaves.
+/// Replays one page of log leaves into the ledger, and returns how many were read.
 fn read_page(
     ledger: &mut ExportLedger,
     local: &LocalLog,

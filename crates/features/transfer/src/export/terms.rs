@@ -97,7 +97,7 @@ impl PermissionInputs<'_> {
         Ok(Some(partner))
     }
 
-    /// Returns no principal if the account is revoked. An unknown account name revokes nothing, because it may be a typo.
+    /// Resolves the account whose data is sent; `None` if it is revoked. An unknown name may be a typo, so it revokes nothing.
     fn principal(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();

@@ -33,7 +33,7 @@ pub(super) struct Importer<'a> {
 }
 
 impl Importer<'_> {
-    /// After an error the file must be kept for a retry. Its withdrawals are applied even if its objects cannot be.
+    /// Applies a file; after an error it must be kept for a retry. Its withdrawals are applied even if its objects fail.
     pub(super) fn apply(&self, mut file: Transfer) -> Result<(), ServiceError> {
         let mut state = self.rows.state()?;
         let number = file.number;
@@ -167,7 +167,7 @@ impl Importer<'_> {
             match outcome {
                 ImportOutcome::Published | ImportOutcome::StaysHere => state.totals.objects += 1,
                 ImportOutcome::Unchanged | ImportOutcome::Older => {}
-                ImportOutcome::OtherOwner => skipped.push((uuid, "its UUID has another owner here".to_owned())),
+                ImportOutcome::OtherOwner => skipped.push((uuid, "this UUID has another owner here".to_owned())),
                 ImportOutcome::Refused(cause) | ImportOutcome::Suppressed(cause) => skipped.push((uuid, cause)),
                 ImportOutcome::RetryLater(cause) => later = Some(cause),
             }

@@ -1,4 +1,4 @@
-//! Matches blind withdrawals, which a restored sender identifies only by digest, with its objects. Files may arrive in any order.
+//! Resolves blind withdrawals: those that a sender restored from backup identifies only by digest. Files may arrive in any order.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use super::state::{PartnerStore, publication_name};
 
 const CHUNK: usize = 1_024;
 
-/// Turns the blind withdrawals of known publications into ordinary ones, and drops the objects that a later file has withdrawn blindly.
-/// Returns the rows to store.
+/// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows
+/// to store.
 pub(super) fn resolve(
     rows: &PartnerStore,
     file: &mut Transfer,

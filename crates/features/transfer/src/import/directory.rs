@@ -38,10 +38,10 @@ impl FileChangeStamp {
 
 struct WaitingFile {
     stamp: FileChangeStamp,
-    /// When this stamp was first seen. Uses the hub's clock, because file transfer tools preserve modification times.
+    /// When the file was last seen to change. Uses the hub's clock, because file transfer tools preserve modification times.
     since: u64,
     due: u64,
-    /// `None` while the file may just be incomplete.
+    /// Why the file cannot be imported; `None` while it may just be incomplete.
     problem: Option<Problem>,
 }
 
@@ -97,7 +97,7 @@ impl ImportDirectory {
         Ok(listing)
     }
 
-    /// Does not follow a symlink or block on a FIFO that has replaced the file since the listing.
+    /// Opens a file, without following a symlink or blocking on a FIFO that has replaced it since the listing.
     pub(super) fn open(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         Ok(rustix::fs::open(self.path.join(name), flags, Mode::empty())?.into())

@@ -12,7 +12,7 @@ use super::state::PartnerStore;
 pub(super) struct ImportAgreement {
     /// The current agreement, with this hub as the local endpoint.
     pub(super) partner: Partner,
-    /// Whether the roster now names another hub. This hub then accepts only withdrawals, as only it can withdraw its imports.
+    /// Whether the roster now assigns the partner to another hub. This hub then accepts only withdrawals of its earlier imports.
     pub(super) is_replaced: bool,
 }
 

@@ -39,7 +39,7 @@ impl FilePosition {
     }
 }
 
-/// The state of a publication, stored under the digest that blind withdrawals refer to.
+/// Whether an object version has arrived or was withdrawn, stored under the digest that digest-only withdrawals use.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(super) enum PublicationState {
     /// The last file that contained the publication, and its object and version.

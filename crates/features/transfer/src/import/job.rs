@@ -142,7 +142,7 @@ impl ImportJob {
             if stop.is_cancelled() {
                 return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
             }
-            // Officers may have changed the entry during a long import.
+            // The roster's entry for the partner may have changed during a long import.
             if self.entry()? != entry {
                 return Ok(StepProgress::More);
             }
@@ -187,7 +187,7 @@ impl ImportJob {
         let roster_file = || RosterFile::from_bytes(bytes).map_err(|error| invalid(&error));
         let chain = match (rows.chain()?, &statement) {
             (Some(chain), Some(_)) => chain,
-            (None, Some(_)) => return Err(invalid(&"its roster has not arrived")),
+            (None, Some(_)) => return Err(invalid(&"the partner's roster has not arrived")),
             (Some(mut chain), None) => {
                 for roster in roster_file()?.rosters {
                     chain.accept(&roster, now, &self.verifier).map_err(|error| invalid(&error))?;

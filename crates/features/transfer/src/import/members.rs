@@ -32,7 +32,7 @@ struct HubExclusion {
     hub: HubId,
     #[n(1)]
     from: UnixSeconds,
-    /// `None` if only another roster ends it.
+    /// When the exclusion ends; `None` if only a new roster can end it.
     #[n(2)]
     until: Option<UnixSeconds>,
     #[n(3)]
@@ -63,7 +63,7 @@ impl PartnerMembers {
         let mut accept =
             |statement: &SignedSuspension, now| suspensions.accept(statement.verify(chain, now, &Verifier)?);
         for known in &self.statements {
-            // Its time was checked on arrival, but the officer who signed it may have been replaced since.
+            // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
             if let Err(error) = accept(known, UnixSeconds(u64::MAX)) {
                 tracing::info!(%error, "a partner's suspension is no longer valid");
             }

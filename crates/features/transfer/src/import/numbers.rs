@@ -11,7 +11,7 @@ const GAPS_MAX: usize = 1_024;
 pub(super) struct FileNumbering {
     /// Incremented whenever the sender reuses a number, which happens if it loses its state.
     pub(super) run: u32,
-    /// The sender's time of the first file of this run.
+    /// The sender's timestamp on the first file since it last reused a number.
     began: u64,
     /// The highest number; 0 before the first file.
     pub(super) last: u64,

@@ -48,7 +48,7 @@ impl PartnerImportState {
 pub(super) struct SenderState {
     pub(super) domain: String,
     pub(super) numbering: FileNumbering,
-    /// The first file whose objects were skipped because this hub was replaced. They count as missing if it is reinstated.
+    /// The first file whose objects were skipped because another hub took over the partner. If that is undone, they are missing.
     pub(super) left_out_from: Option<u64>,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct ImportChanges<'a> {
 pub(super) struct PartnerStore {
     pub(super) partner: ConsortiumId,
     pub(super) values: KeyValueStore,
-    /// One row for each partner, under a prefix of their own because they survive a restore.
+    /// Each partner's excluded hubs, under a separate key prefix because they survive a restore.
     members: KeyValueStore,
 }
 

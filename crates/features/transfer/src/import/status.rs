@@ -195,7 +195,7 @@ impl ImportStatus {
             Problem::hinted(format!("{files} missing"), hint)
         };
         let waiting = self.waiting.first().map(|file| refusal("waits", file));
-        let paused = |reason| Problem::hinted(reason, "no object is imported from it; ask the partner's officers");
+        let paused = |reason| Problem::hinted(reason, "its objects are not imported; ask the partner's officers");
         waiting
             .or_else(|| self.paused.as_ref().map(paused))
             .or_else(|| self.silent.then(silence))

@@ -33,7 +33,7 @@ pub struct AccountAdmin {
 }
 
 impl AccountAdmin {
-    /// The hub supplies the time and the names of sharing groups.
+    /// Creates the service. `hub` supplies the time and the names of sharing groups.
     pub fn new(accounts: Arc<Accounts>, hub: HubInfo) -> Self {
         Self { accounts, hub }
     }

@@ -21,7 +21,7 @@ pub enum AssetChange {
     Remove,
     /// Replace all assets with the given ones.
     Replace,
-    /// Remove all assets, so that the organisation sees every victim that policy allows. The request must list no assets.
+    /// Remove all assets, so that the organisation sees all victim data that policy allows. The request must list no assets.
     Clear,
 }
 
@@ -45,7 +45,7 @@ pub struct OrganisationAssets {
     pub organisation: String,
     /// How many accounts share the assets.
     pub accounts: usize,
-    /// Whether the account has a need to know. Without one, the baseline shows it no victims at all.
+    /// Whether the account has a need to know. Without one, the baseline policy hides all victim data from it.
     pub need_to_know: bool,
     /// The entries in canonical form.
     pub assets: AssetLists,
@@ -72,7 +72,7 @@ impl AccountAdmin {
     }
 }
 
-/// An organisation without assets sees all victims, so only [`AssetChange::Clear`] may produce an empty set.
+/// Applies a change. An organisation without assets sees all victim data, so only [`AssetChange::Clear`] may empty the set.
 fn changed(old: Option<&Assets>, order: AssetChange, given: BTreeSet<Asset>) -> Result<Assets, AccountError> {
     let kept = old.into_iter().flat_map(Assets::entries).cloned();
     let assets: Assets = match order {

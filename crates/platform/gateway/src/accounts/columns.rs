@@ -47,7 +47,7 @@ pub(super) const COLUMNS: [(CsvColumn, &str); 16] = [
 ];
 
 impl CsvColumn {
-    /// Letter case, spaces and punctuation do not matter.
+    /// Finds the column with this heading, ignoring case, spaces and punctuation.
     pub(super) fn of_heading(heading: &str) -> Option<Self> {
         let key = heading_key(heading).replace("organization", "organisation");
         match key.as_str() {

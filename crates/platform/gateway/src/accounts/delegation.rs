@@ -128,7 +128,7 @@ fn colleagues_of<'a>(accounts: &'a AccountIndex, administrator: &Account) -> Vec
     all.filter(|account| administrator.is_constituent() && account.is_constituent()).collect()
 }
 
-/// An account of another organisation is reported as not found.
+/// Finds an account of the administrator's organisation. Any other account is reported as not found.
 fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>> {
     let id = account_id(id)?;
     let known = colleagues_of(&accounts.snapshot(), administrator).into_iter().find(|one| one.id == id).cloned();

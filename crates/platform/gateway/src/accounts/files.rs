@@ -40,7 +40,6 @@ struct AccountFile {
     base: Vec<u8>,
 }
 
-/// The content of the snapshot file.
 #[derive(Debug)]
 struct AccountFileSnapshot {
     digest: [u8; 32],

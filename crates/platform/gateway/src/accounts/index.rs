@@ -1,4 +1,4 @@
-//! One state of all accounts, indexed by credential and organisation.
+//! A snapshot of all accounts, indexed by credential and organisation.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -101,7 +101,7 @@ impl AccountRevocationList {
         }
     }
 
-    /// Writes nothing if the file is up to date: a hub must start on a full disk.
+    /// Writes the list, unless the file is up to date: a hub must be able to start on a full disk.
     fn write(&self, folder: &StateDirectory, name: &str) -> Result<(), DataDirError> {
         if Self::read(folder, name).is_ok_and(|stored| stored == *self) {
             return Ok(());
@@ -130,7 +130,7 @@ impl RevocationFiles {
         Ok(AccountRevocationList::read(&self.accounts, FILE)?.merge(local))
     }
 
-    /// A failure of the local copy does not keep an account from being disabled.
+    /// Writes the list and its local copy. A failure of the copy is only logged, so that accounts can still be disabled.
     pub(super) fn write(&self, revocations: &AccountRevocationList) -> Result<(), DataDirError> {
         revocations.write(&self.accounts, FILE)?;
         if let Err(error) = revocations.write(&self.local, COPY) {

@@ -111,7 +111,7 @@ impl Authenticator {
         }
     }
 
-    /// `None` for an unknown key or certificate.
+    /// Finds the account and key scope for a credential; `None` for an unknown key or certificate.
     async fn identify(&self, credential: &Credential) -> Result<Option<(Arc<Account>, KeyScope)>, TokenError> {
         let full = |account: &Arc<Account>| (account.clone(), KeyScope::Full);
         Ok(match credential {

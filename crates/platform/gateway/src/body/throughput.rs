@@ -5,7 +5,7 @@ use std::time::Duration;
 /// A grace period and a minimum rate.
 #[derive(Clone, Copy, Debug)]
 pub struct MinThroughput {
-    /// Allowed for any transfer, however short.
+    /// Time allowed for any transfer, however small.
     pub grace: Duration,
     /// The minimum rate.
     pub bytes_per_s: u64,

@@ -1,4 +1,4 @@
-//! The writer's side: where it listens, and what it accepts from gateway processes.
+//! How the writer process announces its address to read-only gateway processes, and authenticates their forwarded requests.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;

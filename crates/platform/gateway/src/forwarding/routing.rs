@@ -20,7 +20,7 @@ use crate::feature::HubFeature;
 
 /// Maximum body size of a read that is served locally. The body is buffered before authentication, in case it must be forwarded.
 const READ_BODY_BYTES_MAX: usize = 256 << 10;
-/// How long a read that has succeeded here waits for the writer to record it.
+/// How long a locally served read waits for the writer process to record it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
@@ -32,7 +32,7 @@ pub trait ReadOnlyDatabaseView: Send + Sync {
     /// Whether the view is recent enough to serve requests.
     fn is_current(&self) -> bool;
 
-    /// How many writes were attempted through it and refused.
+    /// How many writes this read-only view has rejected.
     fn refused_writes(&self) -> u64;
 
     /// Blocks until the view includes the writer's latest commits, or a short timeout expires.

@@ -1,4 +1,4 @@
-//! A gateway process's client of the writer.
+//! The HTTPS client with which a read-only gateway process forwards requests to the writer process.
 
 use std::sync::Arc;
 use std::time::Duration;

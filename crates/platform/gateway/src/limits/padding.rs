@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 const STEP: Duration = Duration::from_millis(250);
-/// Much longer than the check for a hidden object, but short enough for clients that look up values one by one.
+/// Padding step for searches: much longer than checking a hidden object, yet short enough for one-by-one lookups.
 const SEARCH_STEP: Duration = Duration::from_millis(3);
 
 /// Sleeps until the next multiple of 250 ms after `started`.

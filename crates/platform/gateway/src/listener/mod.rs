@@ -40,7 +40,7 @@ pub struct Listener {
     /// Its own certificate, in DER; empty without TLS.
     pub(crate) certificate: Vec<u8>,
     wrap: Option<Box<dyn FnOnce(Router) -> Router + Send + Sync>>,
-    /// `None` on a loopback address only.
+    /// The TLS configuration; `None` means plain HTTP, which is allowed only on a loopback address.
     tls: Option<Arc<ServerConfig>>,
     connections: ConnectionLimit,
 }

@@ -58,7 +58,7 @@ impl KeyCache {
 
     /// Fetches the keys if they are old or lack `key_id`.
     pub(super) async fn refresh(self: &Arc<Self>, key_id: Option<&str>) {
-        // Callers wait for another's fetch only while there are no keys at all.
+        // Wait for a fetch that is already running only if no keys are cached.
         let mut refresh = match self.refresh.clone().try_lock_owned() {
             Ok(refresh) => refresh,
             Err(_) if self.keys().is_empty() => self.refresh.clone().lock_owned().await,

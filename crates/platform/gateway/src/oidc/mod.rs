@@ -60,7 +60,7 @@ impl TokenVerifier {
         let is_for_another_client =
             claims.get("azp").is_some_and(|party| party.as_str() != Some(self.settings.audience.as_str()));
         if is_for_another_client || claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
-            return Err("its `nonce` or `azp` claim belongs to another sign-in".to_owned());
+            return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
         self.subject_in(&claims).map_err(|error| error.to_string())
     }
@@ -146,31 +146,31 @@ pub enum OidcError {
 pub(crate) enum TokenError {
     #[error("this hub has no [national.oidc]")]
     NotConfigured,
-    #[error("it has more than {TOKEN_BYTES_MAX} bytes")]
+    #[error("the token has more than {TOKEN_BYTES_MAX} bytes")]
     TooLong,
-    #[error("it is not a well-formed signed JWT")]
+    #[error("the token is not a well-formed signed JWT")]
     Malformed,
     #[error("the identity provider's keys are unavailable")]
     NoKeys,
-    #[error("its key id is not in the identity provider's key set")]
+    #[error("the token's key id is not in the identity provider's key set")]
     UnknownKey,
-    #[error("its signature or algorithm does not match the key")]
+    #[error("the token's signature or algorithm does not match the key")]
     Signature,
-    #[error("it has expired, or has no valid `exp` claim")]
+    #[error("the token has expired, or has no valid `exp` claim")]
     Expired,
-    #[error("it is not valid yet: compare the clocks")]
+    #[error("the token is not valid yet: compare the clocks")]
     NotYetValid,
-    #[error("its `iss` claim is not the configured `issuer`")]
+    #[error("the token's `iss` claim is not the configured `issuer`")]
     Issuer,
-    #[error("its `aud` claim does not name the configured `audience` (Keycloak needs an audience mapper)")]
+    #[error("the token's `aud` claim does not name the configured `audience` (Keycloak needs an audience mapper)")]
     Audience,
-    #[error("the configured `claim` is missing from it, or is not a string")]
+    #[error("the configured `claim` is missing from the token, or is not a string")]
     NoSubject,
     #[error(
         "its `{0}` claim is not true: the identity provider has not verified that the subject belongs to this user"
     )]
     Unverified(&'static str),
-    #[error("no enabled account has its subject: see `cresset account add --subject`")]
+    #[error("no enabled account has the token's subject: see `cresset account add --subject`")]
     NoAccount,
 }
 

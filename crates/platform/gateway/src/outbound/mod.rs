@@ -289,7 +289,7 @@ impl Diagnostic for OutboundError {
             ),
             Self::NoAuthorities => Problem::hinted(
                 "this system has no list of certificate authorities",
-                "name one in `ca` of this connection",
+                "set `ca` of this connection to a file with a CA certificate",
             ),
             Self::Untrusted(error) => {
                 Problem::hinted(error, "set `ca` to the server's authority, or to its own certificate")

@@ -1,4 +1,4 @@
-//! Tells clients when the hub cannot read everything that it stores, so that a missing result is not taken for "unknown".
+//! Tells clients when some stored objects are unreadable, so that they do not mistake an empty result for "no match".
 //!
 //! It does not say how much or what is lost: the caller may not be entitled to know.
 

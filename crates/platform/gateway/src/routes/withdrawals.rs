@@ -44,7 +44,7 @@ pub(super) struct Withdrawal {
     hubs: Vec<String>,
     /// Recipients that are not sent the withdrawal because they are blocked, suspended, removed or have left, each with the reason.
     undelivered: Vec<String>,
-    /// Whether it is signed. Otherwise other hubs learn of it as soon as this hub can sign again.
+    /// Whether this hub has signed the withdrawal's log entry. If not, other hubs learn of it once this hub can sign again.
     signed: bool,
 }
 

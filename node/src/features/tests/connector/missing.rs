@@ -105,7 +105,7 @@ async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being
     [2, 3, 4].into_iter().for_each(|number| bench.unlist(number, true));
     assert!(bench.exchange(SyncDirection::Pull).await.values().eq(["deleted"; 3]));
     assert_eq!([2, 3, 4].map(is_live), [true; 3]);
-    assert!(bench.connector.status().unwrap().events[0].detail.contains("check the key"));
+    assert!(bench.connector.status().unwrap().events[0].detail.contains("check the API key"));
 }
 
 /// An event that was shared by mistake is relabelled TLP:RED.

@@ -9,7 +9,7 @@ use crate::api::params::one_or_many;
 pub(super) const PARAMETERS: [&str; 6] =
     ["includeDecayScore", "excludeDecayed", "decayingModel", "modelOverrides", "score", "includeFullModel"];
 
-/// The only model.
+/// The id of this server's only decay model.
 const MODEL_ID: u64 = 1;
 
 const MODEL_NAME: &str = "Cresset detection score";

@@ -62,7 +62,7 @@ impl<'a> DetectionResultFilter<'a> {
         self.form.decay.is_shown && matches!(self.form.format, ReturnFormat::Json | ReturnFormat::Csv)
     }
 
-    /// The decisions on the attributes that may be in the result, by UUID.
+    /// Decides, by attribute UUID, whether each candidate attribute is fit for detection.
     fn decisions(&self, portion: &ServedEvent) -> Result<HashMap<String, DetectionDecision>, StoreError> {
         // Event and object results also include their non-matching attributes.
         let is_whole = self.form.scope != RestSearchScope::Attributes;

@@ -66,7 +66,7 @@ pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Resul
     method(get, post),
     path = "/events/stix2/download",
     tag = "Search",
-    responses((status = 200, description = "A bundle.", body = serde_json::Value))
+    responses((status = 200, description = "A STIX bundle.", body = serde_json::Value))
 )]
 pub(crate) async fn stix(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let fields = in_format(params, "eventid withAttachments tags from to last", "stix2")?;

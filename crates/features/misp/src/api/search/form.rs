@@ -1,4 +1,4 @@
-//! The output format of a search, and the policy surface that follows from it.
+//! The output format of a search, and the export channel that policy evaluates for that format.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, HeaderValue};
@@ -119,12 +119,11 @@ impl SearchOutputOptions {
             ReturnFormat::Csv => OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::None),
             ReturnFormat::Text => OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
             ReturnFormat::Suricata => OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None),
-            // A bundle goes to the same tools as one that is fetched over TAXII.
+            // A STIX bundle goes to the same tools as TAXII output, so the same policy applies.
             ReturnFormat::Stix => OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         }
     }
 
-    /// The text before the results.
     pub(super) fn beginning(&self) -> String {
         match (self.format, self.scope) {
             (ReturnFormat::Json, RestSearchScope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),

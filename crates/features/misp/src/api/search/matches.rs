@@ -1,4 +1,4 @@
-//! Finds and renders the matching attributes or objects in one portion of an event.
+//! Finds and renders the matching attributes or objects in one portion (a subset of the elements) of an event.
 
 use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent, SortKey, suricata_rules};
 use cresset_interop::misp::warninglist::WarningLists;

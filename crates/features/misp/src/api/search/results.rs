@@ -22,7 +22,7 @@ pub(super) struct RestSearchPage {
     pub(super) count: usize,
     /// Matches that the format cannot express, such as an invalid address in a block list.
     pub(super) skipped: usize,
-    /// Large events, each with the text before it.
+    /// Large events to render while streaming, each with the output that precedes it.
     pub(super) large: Vec<(Vec<u8>, ObjectUuid)>,
     /// The output after the last large event.
     pub(super) text: Vec<u8>,

@@ -125,7 +125,7 @@ async fn each_bad_setting_is_named() {
         (ExportConfig { account: String::new(), ..other.clone() }, "`other`: `account` is empty"),
         (ExportConfig { key_file: no_key, ..other.clone() }, "not a key file"),
         (ExportConfig { key_file: fixture.far.folder.path().join("absent"), ..other.clone() }, "absent`"),
-        (other, "same hub as that of `north`"),
+        (other, "same receiving hub as transfer `north`"),
     ] {
         let error = check_config(&[good.clone(), section]).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");

@@ -62,7 +62,7 @@ impl<'a> AccountImporter<'a> {
         plan
     }
 
-    /// After an error, `edit` has to be dropped.
+    /// Applies all rows to `edit`, which must be discarded after an error.
     pub(super) fn apply(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
         key_end(self.now, self.options.days)?;
         let table = self.table;
@@ -205,7 +205,7 @@ impl<'a> AccountImporter<'a> {
             for other in others.iter().filter(|other| other.assets != first.assets) {
                 let line = first.line;
                 let reason = format!(
-                    "line {line} gives this organisation other assets, and its accounts share them: give them once"
+                    "line {line} gives this organisation other assets, and its accounts share them: list the assets in one row only"
                 );
                 faults.push(RowError::new(other.line, reason));
             }

@@ -18,7 +18,7 @@ pub(super) struct AccountImportTable {
 
 pub(super) struct RowError {
     pub(super) line: usize,
-    /// One-based.
+    /// The column number, starting at 1.
     pub(super) column: Option<usize>,
     pub(super) reason: String,
 }
@@ -67,7 +67,7 @@ impl AccountImportTable {
                 Some(CsvColumn::Assets(_)) => None,
                 Some(_) => columns.contains(&column).then(|| format!("duplicate column `{quoted}`")),
                 None if is_ignored || !is_filled() => None,
-                None if heading_key(heading).is_empty() => Some("it has no heading: name or delete it".to_owned()),
+                None if heading_key(heading).is_empty() => Some("unnamed column: name or delete it".to_owned()),
                 None => Some(format!(
                     "unknown column `{quoted}`: leave it out with --ignore-column, or name it one of {}",
                     COLUMNS.map(|(_, name)| name).join(", ")
