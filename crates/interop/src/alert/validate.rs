@@ -109,7 +109,7 @@ impl Alert {
         faults.require(
             "kind",
             is_early_warning == self.warns_of.is_some(),
-            "`warns_of` is required in an early warning, and not allowed in other alerts",
+            "early warnings must have `warns_of`; other alerts must not",
         );
         match &self.sensor {
             Some(sensor) => {
@@ -170,11 +170,7 @@ impl Message {
         faults.uuid("about", self.about.as_deref());
         faults.uuid("unit", self.unit.as_deref());
         faults.require("about", self.about.is_some() || self.kind == MessageKind::Request, "is required");
-        faults.require(
-            "unit",
-            self.unit.is_none() || self.about.is_some(),
-            "requires `about`, the object that contains the unit",
-        );
+        faults.require("unit", self.unit.is_none() || self.about.is_some(), "requires the field `about`");
         faults.require("at", self.at <= TIME_MAX, "must be in POSIX seconds");
         faults.text("text", &self.text, TEXT_CHARS_MAX);
         faults.require("text", !self.is_receipt() || self.text.is_empty(), "must be empty in an acknowledgement");

@@ -39,10 +39,7 @@ impl MatchMessage {
         check_media_type(view, MATCH_MEDIA_TYPE)?;
         let share = view.share();
         let units = view.units();
-        let unit = units
-            .first()
-            .filter(|_| units.len() == 1)
-            .ok_or(RebuildError::Match("it must consist of exactly one unit"))?;
+        let unit = units.first().filter(|_| units.len() == 1).ok_or(RebuildError::Match("expected a single unit"))?;
         let message = read(&unit).map_err(RebuildError::Match)?;
         // The tree has twice the leaves of the unit's region, because the system leaves are padded to the same size.
         let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
