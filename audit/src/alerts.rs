@@ -13,7 +13,7 @@ use crate::words::plain;
 
 /// Maximum number of alert steps kept per log. The oldest are dropped first.
 const STEPS_MAX: usize = 20_000;
-/// How many recent releases are searched for the one behind a step. A feed import may be logged between the two.
+/// How many recent releases are searched to find the one that sent an alert step. A feed import may be logged in between.
 const RELEASES_MAX: usize = 65_536;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -103,7 +103,7 @@ impl AlertRecords {
         self.steps.push_back(LoggedAlertStep { share, index, time, release });
     }
 
-    /// Keeps the steps that a valid checkpoint covers.
+    /// Discards the alert steps whose log leaves are not covered by a valid checkpoint.
     pub(crate) fn finish(&mut self, signed_size: u64) {
         self.steps.retain(|step| step.index < signed_size);
         self.releases = VecDeque::new();
@@ -181,7 +181,7 @@ fn words(by: &HubId, LoggedAlertStep { share, release, .. }: &LoggedAlertStep, n
     let evidence = match release {
         Some(release) if release.has_recipients => "",
         Some(_) => " (no member gets it)",
-        None => " (its release is not shown)",
+        None => " (its release is not in the bundle)",
     };
     match (share.step, share.hub.filter(|other| other != by)) {
         (AlertStep::Sent, _) if release.is_some_and(|it| !it.has_recipients) => {

@@ -1,4 +1,4 @@
-//! Computes how much of a log other hubs have confirmed, and whether that meets the auditor's requirement.
+//! Computes how much of a log other hubs have confirmed (signed its root hash), and whether that meets the auditor's requirement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ pub struct ConfirmationVote {
     pub size: u64,
 }
 
-/// Computes the confirmations of `log` from the HEADS leaves of all other logs.
+/// Computes the confirmations of `log` from other hubs' HEADS leaves, which record the log sizes and roots that they saw.
 pub(crate) fn anchoring(
     log: &LogReplay,
     all: &ReplaysByLog,

@@ -1,4 +1,4 @@
-//! A bundle in one tar file, read in place: nothing is unpacked, so no name in it reaches the file system.
+//! An audit bundle in one tar file, read in place: nothing is unpacked, so no name in it reaches the file system.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

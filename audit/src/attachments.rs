@@ -16,7 +16,7 @@ type AttachmentReleaseKey = (ObjectUuid, u64);
 pub(crate) struct AttachmentRecords {
     /// Releases that may be attachments. One is removed as soon as its PUBLISH record shows a different media type.
     releases: BTreeMap<AttachmentReleaseKey, AttachmentRelease>,
-    /// Maps the leaf index of each view that is not withdrawn to its release.
+    /// Maps the leaf index of each per-recipient view to its release. Withdrawn views are removed.
     views: BTreeMap<u64, AttachmentReleaseKey>,
     hub_sets: BTreeSet<SharedHubSet>,
     pub(crate) fetches: Vec<FetchRecord>,
@@ -25,7 +25,7 @@ pub(crate) struct AttachmentRecords {
 struct AttachmentRelease {
     /// The recipients, or `None` if they are unknown. A separate finding then reports why.
     hubs: Option<SharedHubSet>,
-    /// The number of views that are not withdrawn.
+    /// The number of the release's per-recipient views that are not withdrawn.
     standing: u32,
 }
 
@@ -35,13 +35,13 @@ pub(crate) struct FetchRecord {
     pub(crate) time: u64,
     pub(crate) object: ObjectUuid,
     pub(crate) hub: HubId,
-    /// The best justification among the earlier leaves of the same log; `None` if none of them releases the attachment.
+    /// The earlier release in this log that comes closest to permitting the fetch; `None` if the attachment has no release.
     pub(crate) ground: Option<FetchJustification>,
-    /// Whether the bundle contains the private openings of all earlier leaves.
+    /// Whether the bundle reveals the private records of all earlier leaves.
     pub(crate) is_all_shown: bool,
 }
 
-/// The release that best justifies a fetch.
+/// The release that comes closest to permitting a hub's download of an attachment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FetchJustification {
     pub(crate) standing: FetchPermission,
@@ -64,7 +64,7 @@ impl AttachmentRecords {
         }
     }
 
-    /// Records a view. `media_type` is `None` if the bundle lacks the view's opening.
+    /// Records a per-recipient view. `media_type` is `None` if the bundle does not reveal its PUBLISH record.
     pub(crate) fn note_view(&mut self, key: AttachmentReleaseKey, leaf: u64, media_type: Option<&str>) {
         if media_type.is_some_and(|media_type| media_type != MEDIA_TYPE) {
             self.releases.remove(&key);

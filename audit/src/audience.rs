@@ -1,4 +1,4 @@
-//! Checks that the key of each view was granted to exactly the hubs that its decision table permits.
+//! Checks that the key of each view (an object as filtered for some recipients) went to exactly the hubs that policy permitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub(crate) struct AudienceChecker {
     log: LogId,
     /// `None` if no roster lists the log.
     origin: Option<HubId>,
-    /// The members of each audience, excluding the log's own hub.
+    /// The members of each audience (the hubs that share one encryption key), excluding the log's own hub.
     grants: BTreeMap<AudienceId, Rc<BTreeSet<HubId>>>,
     /// PUBLISH records that were logged before their KEYGRANT, as urgent ones can be. They are checked at the end of the log.
     before_grant: Vec<AudienceView>,
@@ -31,7 +31,7 @@ pub(crate) struct AudienceChecker {
     confirmed: u64,
 }
 
-/// A view that is encrypted with an audience key.
+/// A per-recipient view, encrypted with a key that all its recipients (the audience) share.
 struct AudienceView {
     index: u64,
     audience: AudienceId,
@@ -66,7 +66,7 @@ impl AudienceChecker {
         }
     }
 
-    /// Records that a leaf is a view, before anything is known of its recipients.
+    /// Records that a leaf publishes a per-recipient view, with its recipients still unknown.
     pub(crate) fn note_view(&mut self, index: u64) {
         self.recipients.insert(index, None);
     }
@@ -93,10 +93,10 @@ impl AudienceChecker {
         if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
     }
 
-    /// Checks the deferred views. Returns the recipients of every view, and how many audiences matched their decision.
+    /// Checks views logged before their key grant. Returns each view's recipients, and how many audiences matched their decision.
     pub(crate) fn finish(&mut self, period: &Range<u64>, findings: &mut Findings) -> (RecipientsByView, u64) {
         for view in std::mem::take(&mut self.before_grant) {
-            // Outside the audited period, a grant may be missing.
+            // Outside the audited period, the bundle may omit the KEYGRANT record.
             if period.contains(&view.index) || self.grants.contains_key(&view.audience) {
                 self.check(&view, findings);
             }
@@ -118,7 +118,7 @@ impl AudienceChecker {
             return report(Verdict::Invalid, &what);
         };
         if view.relay > decided.relay {
-            return report(Verdict::Invalid, "its header lets more hubs relay it than its RELEASE permits");
+            return report(Verdict::Invalid, "the envelope header lets more hubs relay it than its RELEASE permits");
         }
         self.recipients.insert(view.index, Some(members.clone()));
         self.confirmed += 1;

@@ -1,4 +1,4 @@
-//! Opens a bundle and verifies its files against the manifest.
+//! Opens an audit bundle (a hub's export of logs and rosters) and verifies its files against the manifest.
 
 use aws_lc_rs::digest;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
@@ -58,7 +58,7 @@ impl<'s> Bundle<'s> {
         let mut missing = Vec::new();
         for BundledFile { path, .. } in &bundle.manifest.files {
             progress.advance(1);
-            // A source lists a linked directory as one entry.
+            // A symlinked directory is listed as one entry, without the files in it.
             let mut parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
             if found.contains(path) {
                 bundle.read(path)?;
@@ -88,8 +88,8 @@ impl<'s> Bundle<'s> {
         self.manifest.file(path).is_none() && (is_of_a_log || self.bytes_max(path).is_some())
     }
 
-    /// Returns the exporting hub's log, if the bundle proves it. The manifest's `own` flag is only a claim. The proof is an audit
-    /// part, which only the log's hub knows and which the replay verifies against its leaf.
+    /// Returns the exporting hub's log, if the bundle proves it. The manifest's `own` flag is only a claim. The proof is the
+    /// auditor-only part of a record, which only the log's hub knows and which the replay verifies against its leaf.
     pub(crate) fn proven_own_log(&self) -> Option<&BundledLog> {
         self.manifest.logs.iter().find(|listed| listed.own && self.has_audit_parts(&listed.log))
     }
@@ -135,7 +135,7 @@ impl<'s> Bundle<'s> {
     /// Reads a file that the manifest must list.
     ///
     /// # Errors
-    /// As [`Bundle::read`], and [`BundleReadError::Missing`].
+    /// Fails like [`Bundle::read`], or with [`BundleReadError::Missing`] if the file is not listed.
     pub fn require(&self, path: &str) -> Result<Vec<u8>, BundleReadError> {
         self.read(path)?.ok_or_else(|| BundleReadError::Missing(path.to_owned()))
     }
@@ -212,9 +212,9 @@ fn bytes_max_in_log(path: &str, size: TreeSize) -> Option<usize> {
     }
 }
 
-/// Maximum size of an encrypted backup of openings, including header, stanzas and tags. A replay does not decrypt it.
+/// Maximum size of an encrypted backup of commitment openings, including encryption overhead. A replay does not decrypt it.
 const KEPT_BACKUP_BYTES_MAX: usize = BACKUP_BYTES_MAX + (1 << 20);
-/// Encoding overhead of an audit part: array header, blinding value and length.
+/// Encoding overhead of a record's auditor-only part: array header, blinding value and length.
 pub(crate) const AUDIT_FRAME_BYTES: usize = 64;
 
 /// Whether `name` is the file name of a conflicting roster: `<version>.twin-<number>.cbor`.
@@ -264,7 +264,7 @@ pub enum BundleReadError {
 }
 
 impl BundleReadError {
-    /// Whether the cause is the auditor's copy or program, and not what the bundle contains.
+    /// Whether the error is on the auditor's side (an unreadable copy or an outdated program), not in the bundle's content.
     pub fn is_unreadable(&self) -> bool {
         matches!(
             self,

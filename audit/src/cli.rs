@@ -84,7 +84,7 @@ enum Command {
     Journey(JourneyArgs),
     /// List exports to and imports from other consortia and isolated networks.
     ///
-    /// Needs the own bundle of each hub that sends or imports. The exit code is the verdict, as for `replay`.
+    /// Needs a bundle exported by each hub that sends or imports. The exit code is the verdict, as for `replay`.
     Transfers(CommonQueryArgs),
     /// List the messages of private matching, with their hubs, times and sizes.
     ///
@@ -100,7 +100,7 @@ enum Command {
     /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or does not match the
     /// leaves.
     Timestamps(TimestampsArgs),
-    /// Verify a static log: the signatures of its checkpoint, every leaf and every tile.
+    /// Verify a log exported as static files: its checkpoint signatures, leaves and Merkle tiles.
     ///
     /// Exit codes: 0 if it verifies, 9 if it does not.
     Tiles(VerifyTilesArgs),

@@ -40,7 +40,7 @@ pub(crate) struct ReplayContext<'a> {
 }
 
 impl ReplayContext<'_> {
-    /// Whether the verdict covers the completeness of the log's private records.
+    /// Whether this log's private records are audited, so that a missing one affects the verdict.
     pub(crate) fn is_audited(&self, log: &LogId) -> bool {
         !self.public_only && self.scope.contains(log)
     }
@@ -59,6 +59,6 @@ pub(crate) struct LogOwner {
     pub(crate) hub: HubId,
     pub(crate) domain: String,
     pub(crate) country: String,
-    /// Whether the log should still grow: its hub is active and has no later generation.
+    /// Whether the log should still grow: its hub is active and has not replaced it with a newer log.
     pub(crate) active: bool,
 }

@@ -94,8 +94,8 @@ fn later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_
     let kinds: Vec<String> = kinds.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
     (!kinds.is_empty()).then(|| {
         format!(
-            "its own bundle ends at size {end}, another has it at size {}, with {}: ask for a newer bundle, or audit \
-             the period that this one covers with `--until {}`",
+            "the hub's own bundle ends at size {end}, another has it at size {}, with {}: ask for a newer bundle, or end \
+             the audit with `--until {}`",
             longest.listed.size,
             kinds.join(", "),
             when(earliest.0.saturating_sub(1))
@@ -145,14 +145,14 @@ fn short_replicas(
     replays: &ReplaysByLog,
 ) -> Vec<String> {
     let fault = |(log, named): (&LogId, &u64)| {
-        // Hubs truncate a log at the point from which its next generation continues.
+        // When a new log generation replaces a log, other hubs truncate their copies at the size from which it continues.
         let cut = replays.values().filter_map(|other| other.prologue.as_ref()).find(|before| before.log == *log);
         let needed = cut.map_or(*named, |before| before.size.0.min(*named));
         let shown = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
         let entry = cx.chain.as_ref().and_then(|chain| log_entry(chain, log));
         let name = entry.map_or_else(|| log.to_string(), |(_, entry)| entry.origin.clone());
         (shown < needed).then(|| {
-            format!("it confirms {needed} leaves of log {name}, and the bundles have {shown}: add another hub's bundle")
+            format!("this hub confirms {needed} leaves of log {name}, and the bundles have {shown}: add another hub's bundle")
         })
     };
     replay.records.named.iter().filter(|_| replay.listed.own).filter_map(fault).collect()

@@ -1,4 +1,4 @@
-//! Checks transfers across logs: exports against the origins' releases, and imports against the senders' records.
+//! Checks transfers between consortia: exports against the origins' releases, and imports against the senders' records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,7 @@ fn ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger 
     TransferLedger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
 }
 
-/// Checks that each object sent over a bridge was allowed to leave. Needs the origin's bundle, as Transfer records have no labels.
+/// Checks that each export to a partner consortium was allowed. Needs the origin's bundle: Transfer records have no TLP labels.
 fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
     for (log, sender) in &ledger.logs {
         for export in sender.records.exports.iter().filter(|export| export.link == PartnerLinkKind::Bridge) {
@@ -98,7 +98,7 @@ struct ExportIndex {
     /// The exported views by receiving hub and object, earliest file first.
     views: BTreeMap<(HubId, TransferredObjectId), Vec<SentView>>,
     hubs: Vec<HubId>,
-    /// The hubs that the sender's rosters assign to the receiving consortium.
+    /// The sending consortium's hubs that its rosters authorise to transfer to the receiving consortium.
     bridges: BTreeSet<HubId>,
     /// The sender's hubs whose private records are all available, and up to which time.
     complete: BTreeMap<HubId, u64>,

@@ -58,7 +58,7 @@ impl DisposalTracker {
         }
     }
 
-    /// Compares the hub's declaration with its statements. `gaps` is true if the bundle lacks some statements.
+    /// Compares the hub's final declaration with its per-object statements. `gaps` is true if the bundle lacks some of them.
     pub(crate) fn judge(&self, declared: DestructionStatus, gaps: bool) -> (DisposalCounts, Vec<(Verdict, String)>) {
         let is_open = |target: &&(LogId, LeafIndex)| !self.destroyed.contains(target) && !self.kept.contains(target);
         let mut open = self.taken.iter().filter(is_open);

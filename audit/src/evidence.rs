@@ -147,7 +147,6 @@ impl EvidenceReport {
     /// Renders the report as human-readable text.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
-        // Writing to a String cannot fail.
         let _ = self.write_text(&mut out);
         out
     }

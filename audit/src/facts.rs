@@ -1,4 +1,4 @@
-//! Collects a log's releases and events for the query commands. Unlike the journeys in a report, they have no size limit.
+//! Collects a log's releases and events for the query commands. Unlike the report's object histories, they have no size limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -42,7 +42,7 @@ pub(crate) struct ReleaseFacts {
     pub(crate) units: u64,
     /// The object's format, such as `misp`; `None` if the bundle contains none of its PUBLISH records.
     pub(crate) format: Option<Rc<str>>,
-    /// Set if all views are the same private-matching message.
+    /// Set if the release carries only a private-matching message, the same one for all recipients.
     pub(crate) message: Option<MatchSummary>,
     /// The hubs that the publisher explicitly named as recipients.
     pub(crate) named: SharedHubSet,
@@ -67,7 +67,7 @@ impl ReleaseFacts {
 /// The part of an object that some hubs get.
 pub(crate) struct ReleasedPortion {
     pub(crate) hubs: SharedHubSet,
-    /// The strictest label among these units.
+    /// The strictest TLP label in this part of the object.
     pub(crate) tlp: Tlp,
     pub(crate) units: u64,
 }
@@ -78,7 +78,7 @@ pub(crate) struct ReleaseReasons {
     pub(crate) is_confirmed: bool,
     pub(crate) approval: Option<Approval>,
     pub(crate) overrides: Option<Interventions>,
-    /// For each candidate recipient, the rules that withheld units from it.
+    /// For each candidate recipient, the policy rules that withheld parts of the object from it.
     pub(crate) withheld: BTreeMap<HubId, BTreeSet<String>>,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct LeafEvent {
 }
 
 pub(crate) enum LeafEventKind {
-    /// The hub received the view. The text names the rule or error if the view was not admitted.
+    /// The hub received its view of the object. If it did not accept it, the text names the rule or error.
     Received(ReceiptOutcome, Option<Box<str>>),
     /// The owner withdrew the view, optionally with a reason.
     Withdrawn(WithdrawReason, Option<Box<str>>),
@@ -124,7 +124,7 @@ pub(crate) struct LogFacts {
     keep: RetainedData,
     /// Sorted by leaf index.
     pub(crate) releases: Vec<ReleaseFacts>,
-    /// Keyed by the log that contains the event's target.
+    /// Receipts, withdrawals and similar events, keyed by the log of the leaf that they refer to.
     pub(crate) events: BTreeMap<LogId, Vec<LeafEvent>>,
     hub_sets: BTreeSet<SharedHubSet>,
     formats: BTreeSet<Rc<str>>,

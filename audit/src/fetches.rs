@@ -10,7 +10,7 @@ use crate::log::{LogReplay, ReplaysByLog};
 use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
-/// Checks every Fetch record, and adds it to the journey of its object.
+/// Checks every logged attachment download (Fetch record), and adds it to the object's history in the report.
 pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, gathered: &mut ReplayAccumulator) {
     let Some(names) = cx.chain.as_ref().map(HubNameTable::of) else { return };
     let mut events = Vec::new();
@@ -55,7 +55,7 @@ fn fault(
     fetch: &FetchRecord,
     standing: Option<FetchPermission>,
 ) -> Option<(Verdict, &'static str)> {
-    // A recovery may have lost the end of the earlier generation.
+    // If this log continues an earlier one, the RELEASE may have been lost with the end of that log.
     let is_proven = fetch.is_all_shown && replay.prologue.is_none();
     match (standing, is_proven) {
         (Some(FetchPermission::Given), _) => None,

@@ -63,7 +63,7 @@ pub struct BitFlip {
 /// Replays the bundle untouched twice, then once for every flip.
 ///
 /// # Errors
-/// [`FlipError`] if the bundle cannot be read, is not valid to begin with, or gives two results.
+/// Returns a [`FlipError`] if the bundle is unreadable or already invalid, or if the two unmodified replays differ.
 pub fn flip_test(
     source: &dyn BundleSource,
     plan: FlipTestPlan,
@@ -116,7 +116,7 @@ fn positions(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
         }
     }
     let bytes: u64 = files.iter().map(|(_, len)| len).sum();
-    // A tiny bundle has fewer bits than were asked for.
+    // Cap the number of flips, because a tiny bundle may have fewer bits than requested.
     while (flips.len() as u64) < plan.flips.min(bytes * 4) {
         let mut at = random.next() % bytes;
         for (path, len) in &files {

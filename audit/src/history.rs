@@ -35,7 +35,7 @@ pub struct AuditHistory {
 pub(crate) struct LogHistory {
     pub(crate) id: LogId,
     pub(crate) hub: HubId,
-    /// Whether the verdict covers the completeness of this log's private records.
+    /// Whether this log's private records are audited, so that a missing one affects the verdict.
     is_audited: bool,
     releases: Vec<ReleaseFacts>,
     recipients: RecipientsByView,
@@ -58,7 +58,7 @@ pub(crate) struct RecipientCopy<'h> {
     pub(crate) state: CopyState,
 }
 
-/// The last known state of a copy. If a hub has several copies of an object, the greatest state is reported.
+/// The last known state of a recipient's copy. If a hub has several copies of an object, the last variant that applies wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CopyState {
     NoReceipt,
@@ -69,7 +69,7 @@ pub(crate) enum CopyState {
     Unknown,
     Held,
     Received,
-    /// Received, then withdrawn, and the hub has logged nothing since.
+    /// The owner withdrew the object after the hub received it, and the hub has logged no reaction.
     Unanswered,
 }
 
@@ -137,12 +137,12 @@ impl AuditHistory {
         Self { complete, names: HubNameTable::of(&chain), chain, policies, logs, transfers, partners }
     }
 
-    /// Interprets a missing statement: returns `meaning` if the hub's records are complete beyond `time`, otherwise `Unknown`.
+    /// The state of a copy about which the hub logged nothing: `meaning` if its records are complete past `time`, else `Unknown`.
     fn state_without_statement(&self, hub: &HubId, time: u64, meaning: CopyState) -> CopyState {
         if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { CopyState::Unknown }
     }
 
-    /// Returns the hubs, or single log generations, whose own bundle is not available.
+    /// Returns the names of the hubs, or of individual logs, whose private records are in no bundle.
     pub(crate) fn without_records(&self) -> Vec<String> {
         let roster = self.chain.current();
         let mut missing = Vec::new();
@@ -164,7 +164,7 @@ impl AuditHistory {
         hubs
     }
 
-    /// [`Self::all_releases`] without the messages of private matching, which share nothing.
+    /// Like [`Self::all_releases`], but omits private-matching messages, which carry no threat intelligence.
     pub(crate) fn releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
         let mut releases = self.all_releases();
         releases.retain(|(_, release)| !release.is_message());
@@ -266,7 +266,7 @@ impl<'h> RecipientCopy<'h> {
                     ReceiptOutcome::Held => CopyState::Held,
                     ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => CopyState::Refused,
                 };
-                // A held copy is later admitted or rejected.
+                // A copy that is held for review is later accepted or rejected, so that state may be overwritten.
                 if self.received.is_none() || state == CopyState::Held || stated == CopyState::Received {
                     state = stated;
                 }

@@ -68,7 +68,7 @@ impl JourneyIndex {
         journey.add(JourneyStep { by: by.to_owned(), index, time: time.0, what });
     }
 
-    /// Drops a journey that has only its RELEASE so far. Returns whether nothing of the object is left.
+    /// Removes the object's journey if its only step is the RELEASE. Returns whether the object now has no journey.
     pub(crate) fn forget(&mut self, key: &ObjectKey) -> bool {
         match self.by_object.get(key).map(|journey| journey.steps.as_slice()) {
             Some([release]) => {
@@ -108,7 +108,7 @@ impl ObjectJourney {
     }
 }
 
-/// Statements about objects, kept until every log has been replayed.
+/// Recipients' statements about objects (such as receipts), buffered until every log has been replayed.
 #[derive(Default)]
 pub(crate) struct DeferredStatements {
     pub(crate) list: Vec<(LogId, u64, JourneyStep)>,

@@ -8,7 +8,7 @@
 //! produces identical JSON on every machine; data that could not be replayed never passes.
 //!
 //! By design, the crate uses no network, system clock, database, tokens or private keys. It decrypts nothing: an auditor sees the
-//! openings of log entries, never payloads.
+//! commitment openings of log entries, never payloads.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

@@ -11,7 +11,7 @@ use thiserror::Error;
 
 /// Maximum number of entries inspected per directory when searching for bundles to suggest.
 const ENTRIES_MAX: usize = 256;
-/// Levels below a directory that are searched: unpacking often adds one.
+/// How many directory levels are searched for bundles. Unpacking an archive often adds a level.
 const DEPTH_MAX: usize = 2;
 /// Maximum number of bundles listed in a hint.
 const NAMED_MAX: usize = 8;
@@ -30,7 +30,7 @@ const COMPRESSED: [(usize, &[u8]); 7] = [
 const UNPACK: &str = "unpack it, and specify each extracted bundle";
 const PERMISSIONS: &str = "check the permissions: `cresset export` writes as the hub's user";
 
-/// From the table of exit codes that all programs share.
+/// The exit code that all Cresset programs use for a usage error.
 const USAGE: u8 = 2;
 const NOT_FOUND: u8 = 5;
 

@@ -1,4 +1,4 @@
-//! Replay of one log in one bundle: genesis, keys, leaves, tiles, checkpoints; records go to [`crate::records`].
+//! Verifies one log of a bundle: first leaf, keys, Merkle tree and checkpoints. [`crate::records`] checks the records in it.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub(crate) struct LogReplay {
     pub(crate) newest: UnixSeconds,
     /// Time stamp of the newest checkpoint in any replica of the log.
     pub(crate) newest_anywhere: UnixSeconds,
-    /// For each other log, the largest size recorded in the HEADS leaves of any replica of this log.
+    /// For each other log, the largest size that this hub reports having seen, in any copy of this log.
     pub(crate) named_anywhere: BTreeMap<LogId, u64>,
     /// The previous log generation, which this log continues.
     pub(crate) prologue: Option<PreviousGeneration>,
@@ -236,7 +236,7 @@ fn size_of(path: &str) -> Option<u64> {
     path.rsplit('/').next()?.parse().ok()
 }
 
-/// Reads the log manifest from the first leaf's opening. The opening is verified later, with all others.
+/// Reads the log manifest from the first leaf's commitment opening, which is verified later with all other openings.
 fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogReplayError> {
     let paths = LogPaths(listed.log);
     let Some((number, width)) = leaf_bundles(listed.size).next() else {
@@ -244,7 +244,7 @@ fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogR
     };
     let sidecar = Sidecar::decode(&bundle.require(&paths.sidecar(number, width))?)?;
     let opening = sidecar.get(0).and_then(|item| item.opening.as_ref());
-    let opening = opening.ok_or(LogReplayError::Genesis("the opening of its first leaf is missing"))?;
+    let opening = opening.ok_or(LogReplayError::Genesis("the commitment opening of its first leaf is missing"))?;
     let share: GenesisShare = codec::decode(&opening.share, SHARE_BYTES_MAX)
         .map_err(|_| LogReplayError::Genesis("its first leaf is not a GENESIS"))?;
     if log_id_of(&share.manifest) != listed.log {
@@ -268,7 +268,7 @@ pub(crate) enum LogReplayError {
     Genesis(&'static str),
     #[error("checkpoint `{path}`")]
     Checkpoint { path: String, source: NoteError },
-    #[error("checkpoint `{path}` is dated {time}, outside every key period")]
+    #[error("checkpoint `{path}` is dated {time}, when no key of the log was valid")]
     NoKeys { path: String, time: UnixSeconds },
     #[error("checkpoint `{0}` does not match the root of the leaves")]
     Root(String),

@@ -7,7 +7,7 @@ mod locate;
 
 use std::process::ExitCode;
 
-/// From the table of exit codes that all programs share.
+/// The exit code that all Cresset programs use for a general failure.
 const FAILURE: u8 = 1;
 
 fn main() -> ExitCode {

@@ -5,7 +5,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 const MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
 const TAGS_PER_ATTRIBUTE: u64 = 1_024;
-/// The padded attribute count of the smallest offers, in which the other fields outnumber the tag attributes.
+/// The padded attribute count of the smallest offers. Fixed fields dominate them, so the usual size formula does not apply.
 const SMALLEST_OFFER: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl MatchSummary {
         let kind = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal]
             .into_iter()
             .find(|kind| kind.name() == name)?;
-        // A query of 16 elements has a padded count of 64: the message's other fields double it, and the system leaves again.
+        // Padding to a power of two doubles the count twice (for fixed fields, then system leaves): 16 elements give 64.
         let attributes = share.padded_count / 4;
         let size = match kind {
             MatchKind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,

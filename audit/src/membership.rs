@@ -134,8 +134,7 @@ pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<Proven
     Err(refused.unwrap_or_else(|| format!("no roster lists the log {}", share.log)))
 }
 
-/// Whether the roster that a KEY_EPOCH refers to lists its keys at time `at`. True for a missing roster, which is reported
-/// elsewhere.
+/// Whether the keys in a key-change record are valid at `at` in the roster that it names. True if that roster is missing.
 pub(crate) fn lists_epoch(chain: &RosterChain, log: &LogId, share: &KeyEpochShare, at: UnixSeconds) -> bool {
     let Some(roster) = chain.by_digest(&share.roster_digest) else { return true };
     let Some((hub, log)) = roster.log(log) else { return false };

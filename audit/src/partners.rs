@@ -111,14 +111,14 @@ impl PartnerAgreements {
         }
         listed.retain(|(roster, partner)| partner.check(roster.body()).is_ok());
         if listed.is_empty() {
-            return Err("the hub is not active, or its roles do not fit the link");
+            return Err("the hub is not active, or its roles do not allow this link type (bridge or air gap)");
         }
         let mut entries: Vec<&Partner> = listed.into_iter().map(|(_, partner)| partner).collect();
         entries.retain(|partner| partner.is_in_force(UnixSeconds(occasion.time.saturating_sub(GRACE_SECONDS))));
         entries.into_iter().max_by_key(|partner| partner.ceiling).ok_or("the agreement had ended")
     }
 
-    /// Whether a roster that the hub may have used gives it the role for this kind of link.
+    /// Whether the hub has the role that this link type (bridge or air gap) requires, in any roster that it may have used.
     pub(crate) fn has_role_for(&self, occasion: &TransferContext, link: PartnerLinkKind) -> bool {
         self.followed(occasion)
             .any(|(roster, _)| roster.hub(&occasion.hub).is_some_and(|hub| PartnerLinkKind::of(hub) == link))

@@ -21,11 +21,11 @@ pub struct PolicyInForce {
     pub time: u64,
     /// The policy engine that evaluates it.
     pub engine: String,
-    /// Its bundles, baseline first.
+    /// The policy bundles that make up the policy, starting with the built-in baseline.
     pub bundles: Vec<BundleInForce>,
 }
 
-/// A bundle of a policy in force.
+/// One policy bundle (a versioned set of rules) of a policy in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BundleInForce {
     /// Its digest.

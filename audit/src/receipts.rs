@@ -45,7 +45,7 @@ pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, findings
     }
 }
 
-/// Whether a receipt proves that an omitted record is in scope. Uses the receiver's clock, so post-dating cannot hide a release.
+/// Whether a receipt proves that the sender omitted an in-scope record. Uses the receiver's clock, to defeat post-dating.
 fn is_left_out(cx: &ReplayContext<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
     let selection = &sender.records.selection;
     let is_in_period = selection.period.contains(&receipt.index);

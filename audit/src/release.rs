@@ -1,4 +1,4 @@
-//! Re-evaluates the decision table of a RELEASE, and compares its inputs with the roster.
+//! Re-evaluates a RELEASE's decision table (the logged policy inputs and results), and compares the inputs with the roster.
 
 use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{ReplayResult, replay};
@@ -45,7 +45,7 @@ pub(crate) struct ReleaseEvaluation {
     pub(crate) left_out: (Vec<HubId>, UnixSeconds),
 }
 
-/// Verifies a RELEASE against its audit part, which contains the decision table.
+/// Verifies a RELEASE against its auditor-only part, which contains the table of policy decisions.
 pub(crate) fn judge(
     index: LeafIndex,
     leaf: &Leaf,
@@ -85,7 +85,7 @@ pub(crate) fn judge(
         faults.push((Verdict::Invalid, "decisions are dated after the leaf that logs them".to_owned()));
     }
     if (table.situation.lane == Lane::Urgent) != leaf.flags.urgent {
-        faults.push((Verdict::Invalid, "the decision's lane does not match the leaf's".to_owned()));
+        faults.push((Verdict::Invalid, "the decision's priority lane does not match the leaf's".to_owned()));
     }
     faults.extend(compare_with_roster(&table, &share, origin, chain));
     faults.extend(table.check_approval().err().map(|error| (Verdict::Invalid, error.to_string())));
@@ -148,7 +148,7 @@ fn compare_with_roster(
     if origin.is_some() && own.is_none() {
         faults.push((Verdict::Invalid, "decided by a hub that its roster does not list".to_owned()));
     }
-    // A hub missing from the table was denied without a reason. If the log's own hub is unknown, allow one missing hub for it.
+    // Every roster hub except the sender needs a decision. If the sender is unknown, tolerate one hub without a decision.
     let decided_on = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
     let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !decided_on(&hub.id));
     if let Some(hub) = missing.nth(usize::from(origin.is_none())) {

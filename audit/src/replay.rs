@@ -74,7 +74,7 @@ pub fn try_replay(request: &ReplayRequest<'_>) -> Result<Report, UnreadableBundl
     examine(request, &ReplayOptions::default()).map(|examined| examined.report)
 }
 
-/// [`try_replay`] with options.
+/// Like [`try_replay`], with options, and also returns the data retained for queries.
 ///
 /// # Errors
 /// As [`try_replay`].
@@ -85,7 +85,7 @@ pub fn examine(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> Resu
 /// Like [`examine`], with additional rosters and bundles of partner consortia.
 ///
 /// # Errors
-/// As [`try_replay`]. The positions of the partners' bundles follow those of the request's.
+/// Fails like [`try_replay`]. In an error's position, the partners' bundles are numbered after the request's.
 pub fn examine_across(
     request: &ReplayRequest<'_>,
     options: &ReplayOptions<'_>,
@@ -93,7 +93,7 @@ pub fn examine_across(
 ) -> Result<ReplayOutput, UnreadableBundle> {
     let mut gathered = ReplayAccumulator::default();
     if request.sources.is_empty() {
-        gathered.findings.of_bundle(Verdict::Incomplete, "no bundle");
+        gathered.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
     }
     let bundles = open(&request.sources, 0, options, &mut gathered.findings)?;
     let foreign = open(&partners.sources, request.sources.len(), options, &mut gathered.findings)?;
@@ -104,7 +104,7 @@ pub fn examine_across(
     };
     let mut home = ConsortiumBundles::of(consortium, bundles, gathered);
     let mut abroad = home.partners(foreign, &partners.consortia);
-    // A roster chain authenticates itself by its consortium id, so all sides can use it regardless of its source.
+    // A roster chain is verified by its consortium id, so every consortium's replay can use it, whoever supplied it.
     let own_chains = abroad.iter().chain([&home]).filter_map(|side| side.chain.clone());
     let chains: Vec<RosterChain> = own_chains.chain(partners.rosters.iter().cloned()).collect();
     abroad.iter_mut().chain([&mut home]).for_each(|side| side.add_chains(&chains));

@@ -11,7 +11,7 @@ use crate::log::{LogReplay, ReplaysByLog};
 use crate::tiles::ReplayedTree;
 use crate::verdict::Verdict;
 
-/// One log in one bundle.
+/// The copy of one log in one audit bundle.
 #[derive(Clone, Copy)]
 pub(crate) struct Replica<'b> {
     pub(crate) bundle: &'b Bundle<'b>,
@@ -23,7 +23,7 @@ impl<'b> Replica<'b> {
         ReplayedTree::new(self.bundle, self.listed.log, self.listed.size)
     }
 
-    /// Ranks the replica in the owner's bundle highest, because it has the private openings. Others rank by size.
+    /// Ranks the copy in the log owner's bundle highest, because it has the private records. Other copies rank by size.
     fn rank(&self) -> (bool, u64) {
         (self.listed.own && self.bundle.has_audit_parts(&self.listed.log), self.listed.size.0)
     }
@@ -70,7 +70,7 @@ impl<'b> Replicas<'b> {
                 let replay = replay_one(cx, other, &mut again);
                 gathered.findings = again.findings;
                 if let Some((counting, replay)) = counting.as_mut().zip(replay) {
-                    // A longer replica has later HEADS leaves than its hub's own bundle.
+                    // Another hub's copy may be longer than the owner's export, and so contain newer confirmations.
                     keep_larger(&mut counting.records.confirmed, replay.records.confirmed);
                     keep_larger(&mut counting.named_anywhere, replay.named_anywhere);
                     counting.newest_anywhere = counting.newest_anywhere.max(replay.newest);

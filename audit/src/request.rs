@@ -16,7 +16,7 @@ pub struct ReplayRequest<'s> {
     pub consortium: Option<ConsortiumId>,
     /// The confirmations that a leaf needs to count as witnessed.
     pub demand: ConfirmationRequirement,
-    /// Whether to audit only public records, so that private openings may be absent.
+    /// Whether to audit only public records, so that the bundles may omit private ones.
     pub public_only: bool,
     /// End of the audited period. Later leaves need no confirmation.
     pub until: Option<UnixSeconds>,

@@ -1,4 +1,4 @@
-//! Selects the logs whose findings all affect the verdict. The auditor or signed data decide that, never the manifest alone.
+//! Selects the logs under audit. The auditor or signed data determine them, never the bundle's manifest alone.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub enum ScopeSource {
     Auditor,
     /// Every bundle proves which log it was exported for. Those logs and their later generations are in scope.
     Bundles,
-    /// Neither applies, so every available log is in scope.
+    /// The auditor named no hub and a bundle does not prove its exporter, so every available log is in scope.
     Default,
 }
 

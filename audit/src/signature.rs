@@ -69,7 +69,7 @@ impl VerifiedBundleSignature {
         starts && ends && !hubs.is_empty() && hubs.iter().all(|hub| self.hubs.contains(hub))
     }
 
-    /// The options that audit exactly what the bundle covers; `None` for a whole bundle.
+    /// Returns the command-line options that limit an audit to what this partial bundle covers; `None` for a complete bundle.
     pub(crate) fn scope_options(&self) -> Option<String> {
         let ends = [("since", self.since), ("until", self.until)];
         let ends = ends.into_iter().filter_map(|(option, time)| Some(format!("--{option} {}", when(time?))));

@@ -12,9 +12,9 @@ pub use self::{
     AlteredBundle as Altered, BundleSource as Source, DirectoryBundle as Directory, InMemoryBundle as InMemory,
 }; // former names
 
-/// The titles that the exporting hub may add. The manifest does not list them.
+/// The optional file of object titles. The manifest does not list it.
 pub(crate) const TITLES_PATH: &str = "titles.jsonl";
-/// Where the exporting hub may add its partners' roster chains. The manifest does not list them either.
+/// The optional directory of partner consortia's roster chains. The manifest does not list it.
 pub(crate) const PARTNERS_DIRECTORY: &str = "partners";
 
 /// Provides a bundle's files by `/`-separated path. The caller sets a limit for every read.
@@ -65,7 +65,7 @@ impl DirectoryBundle {
     }
 }
 
-/// False for what file managers, archivers and people leave in a directory: `.DS_Store`, `Thumbs.db`, `__MACOSX`, notes.
+/// Whether a file name can belong to a bundle. False for stray files such as `.DS_Store`, `Thumbs.db` and `__MACOSX`.
 pub(crate) fn may_be_in_bundle(name: &str, depth: usize) -> bool {
     if depth == 0 {
         let directories = ["logs", "officers", PARTNERS_DIRECTORY, "policy", "roster", cresset_timestamp::DIRECTORY];
@@ -91,7 +91,7 @@ impl BundleSource for DirectoryBundle {
         let len = file.metadata().map_err(|e| io(path, &e))?.len();
         check_size(path, len, max)?;
         let mut out = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
-        // The file may grow between the two calls.
+        // Limit the read too, because the file may have grown since its size was checked.
         file.take(max as u64 + 1).read_to_end(&mut out).map_err(|e| io(path, &e))?;
         check_size(path, out.len() as u64, max).map(|()| out)
     }

@@ -1,4 +1,4 @@
-//! Officers' suspensions that the exporting hubs acted on: why releases left out hubs that the roster lists as active.
+//! Hub suspensions signed by an officer. They explain why a release excluded a hub that the roster lists as active.
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -54,7 +54,7 @@ impl Suspensions {
                 match statement.verify_as_stated(chain, bundle.manifest().created, &Verifier) {
                     Ok(verified) => all.push(verified.body().clone()),
                     Err(error) => {
-                        // The roster may be a conflicting one, and a bundle contains only those that were resolved.
+                        // An unknown roster does not prove forgery: bundles omit conflicting rosters unless they were resolved.
                         let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
                         let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
                         findings.of_bundle(verdict, format!("an officer's suspension: {}", words(&error)));

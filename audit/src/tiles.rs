@@ -18,9 +18,9 @@ pub(crate) struct TreeBuilder<'a> {
     bundle: &'a Bundle<'a>,
     paths: LogPaths,
     rows: Vec<PartialTile>,
-    /// The frontier over the roots of complete level-0 tiles, which is equivalent to one over their leaves.
+    /// The Merkle frontier (right-edge hashes) of all complete bottom-level tiles, built from the tiles' roots.
     complete: Frontier,
-    /// The frontier over the leaves of the current, incomplete tile.
+    /// The Merkle frontier of the leaves in the current, incomplete tile.
     open: Frontier,
 }
 
@@ -107,7 +107,7 @@ impl<'a> TreeBuilder<'a> {
     }
 }
 
-/// The raw leaves of an entry bundle that has been decoded before.
+/// Splits an already validated file of log entries into its encoded leaves.
 pub(crate) fn raw_leaves(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.chunks_exact(2 + LEAF_BYTES).filter_map(|entry| entry.get(2..))
 }
@@ -182,7 +182,7 @@ impl NodeSource for ReplayedTree<'_> {
     }
 }
 
-/// A tile with its inner nodes. They are cached, because every HEADS leaf of every other hub needs a root.
+/// A Merkle tile with its inner nodes cached, because checking each confirmation by another hub needs a root hash.
 struct Tile {
     id: TileId,
     hashes: Vec<NodeHash>,
@@ -213,7 +213,7 @@ fn read_tile(bundle: &Bundle<'_>, paths: LogPaths, tile: TileId, width: u64) -> 
 pub(crate) enum TreeReplayError {
     #[error(transparent)]
     Bundle(#[from] BundleReadError),
-    #[error("tree cannot be built")]
+    #[error("the log's Merkle tree cannot be built")]
     Merkle(#[from] MerkleError),
     #[error("tile `{0}` does not match the leaves")]
     Tile(String),

@@ -31,7 +31,7 @@ const LINES_MAX: usize = 20;
 pub struct TimestampAudit {
     /// Seconds within which a leaf had to be stamped.
     pub within: u64,
-    /// The exporting hub's log, and every other log that has tokens.
+    /// The exporting hub's log, and every other log that has time-stamp tokens.
     pub logs: Vec<StampedLog>,
 }
 
@@ -70,7 +70,7 @@ pub struct RejectedTimestamp {
     pub invalid: bool,
 }
 
-/// Consecutive leaves with the same defect.
+/// Consecutive log leaves whose time stamps are missing, late or too early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct TimestampGap {
     /// What is wrong.
@@ -85,7 +85,7 @@ pub struct TimestampGap {
     pub stamped: Option<u64>,
 }
 
-/// Why a leaf's time is not supported.
+/// Why no time stamp backs the time that a leaf claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GapKind {

@@ -19,7 +19,7 @@ pub(crate) struct TransferRecords {
     pub(crate) imports: BTreeMap<TransferredObjectId, LoggedImport>,
     /// The number of files sent to each consortium in the audited period, including heartbeats.
     pub(crate) files: BTreeMap<ConsortiumId, u64>,
-    /// The label of each released object's container, which every export must include. Recorded only if there is a bridge.
+    /// Each released object's top-level TLP label, which applies to any export. Recorded only if there is a bridge to a partner.
     pub(crate) containers: BTreeMap<(ObjectUuid, ObjectVersion), Tlp>,
 }
 
@@ -49,17 +49,17 @@ pub(crate) enum ExportedItem {
 
 /// An object version that a hub published with proof of its origin in another consortium.
 pub(crate) struct LoggedImport {
-    /// The leaf index of its first view, or of its RELEASE if no other hub received it.
+    /// The index of the import's first PUBLISH leaf, or of its RELEASE if no other hub received it.
     pub(crate) leaf: u64,
     pub(crate) time: u64,
-    /// The latest such leaf.
+    /// The index of the last leaf that records this import.
     pub(crate) latest: u64,
     pub(crate) partner: ConsortiumId,
     /// The kind of link in the roster's partner entry; `None` if there is no entry.
     pub(crate) link: Option<PartnerLinkKind>,
     /// If set, the only partner hub from which files are accepted.
     pub(crate) sender: Option<HubId>,
-    /// The strictest label of its views.
+    /// The strictest TLP label among the import's per-recipient views.
     pub(crate) tlp: Tlp,
     pub(crate) format: Box<str>,
     pub(crate) proof: OriginProofStatus,
@@ -88,7 +88,7 @@ impl OriginProofStatus {
 }
 
 impl TransferRecords {
-    /// Records a view of an import. If a version has several views, the worst proof result is kept.
+    /// Records one per-recipient view of an import. Across a version's views, the worst origin proof result is kept.
     pub(crate) fn note_import(&mut self, identity: TransferredObjectId, view: LoggedImport) {
         match self.imports.get_mut(&identity) {
             Some(first) => {
@@ -117,7 +117,7 @@ pub(crate) struct TransferLedger {
 
 pub(crate) struct LogTransfers {
     pub(crate) hub: HubId,
-    /// Whether the verdict covers the completeness of this log's private records.
+    /// Whether this log's private records are audited, so that a missing one affects the verdict.
     pub(crate) is_audited: bool,
     /// The leaves of the audited period.
     pub(crate) period: std::ops::Range<u64>,

@@ -1,4 +1,4 @@
-//! Checks the PUBLISH leaves that follow a RELEASE against the views that its decision table permits.
+//! Checks the PUBLISH leaves after a RELEASE against the views (per-recipient versions of the object) that policy permitted.
 
 use std::collections::BTreeSet;
 
@@ -80,7 +80,7 @@ impl OpenRelease {
         }
     }
 
-    /// Counts a leaf with hidden content as a PUBLISH, if one of this leaf kind is still due. Returns the views that it could be.
+    /// Counts an undisclosed leaf as a PUBLISH if the release still expects one of this kind. Returns the candidate views.
     pub(crate) fn unopened(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
         let views = self.views.as_ref().filter(|_| self.outstanding() > 0)?;
         let permitted: Vec<PermittedView> = views.iter().filter(|view| view.leaf_kind() == kind).cloned().collect();

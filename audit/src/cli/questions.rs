@@ -47,7 +47,7 @@ pub(super) struct MatchesArgs {
     /// The queried hub. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     holder: Vec<String>,
-    /// List the totals of each day (UTC), asker and holder.
+    /// List totals per day (UTC), querying hub and queried hub.
     #[arg(long)]
     daily: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `cresset-audit replay`: the verdict, as text, JSON or a page.
+//! `cresset-audit replay`: prints the verdict as text or JSON, or writes it as an HTML page.
 
 use std::path::{Path, PathBuf};
 

@@ -138,7 +138,7 @@ fn read_roster(path: &Path) -> Result<RosterChain> {
 
 fn read_policy(path: &Path) -> Result<String> {
     let bytes = read(path, POLICY_FILE_BYTES_MAX)?;
-    // The format does not interpret non-ASCII bytes, so names that differ in them must stay different.
+    // Map each byte to one character: witness policy files treat non-ASCII bytes as opaque, so distinct names must stay distinct.
     Ok(bytes.iter().map(|b| char::from(*b)).collect())
 }
 

@@ -99,7 +99,7 @@ impl<'h> Withdrawal<'h> {
         let none =
             WithdrawalCompliance { state: holding.state, stopped_after: None, destroyed_after: None, kept_on: None };
         let response = self.holders.entry(holding.hub).or_insert(none);
-        // Two hubs' clocks may differ by more than the delay.
+        // Clamp to zero: with clock skew, the recipient's reaction may be dated before the withdrawal.
         let after = |time: Option<u64>| time.map(|time| time.saturating_sub(withdrawn));
         response.state = response.state.max(holding.state);
         response.stopped_after = response.stopped_after.max(after(holding.stopped.or(holding.destroyed)));

@@ -36,7 +36,7 @@ pub(super) fn render(report: &AlertReport) -> String {
     AlertsSection { alerts, warnings, timelines, is_truncated }.to_string()
 }
 
-/// The time, the time since awareness and the description of each step.
+/// Returns each step's time, its delay since the sender learned of the incident, and its description.
 fn rows(timeline: &AlertTimeline) -> Vec<(String, String, &str)> {
     let time = |seconds: u64| formatted(seconds, "%-d %b %Y, %H:%M:%S");
     let mut rows = Vec::from_iter(timeline.aware.map(|aware| (time(aware), String::new(), "The sender becomes aware")));

@@ -33,7 +33,7 @@ struct WithdrawalRow<'a> {
     open: Vec<(&'static str, String)>,
 }
 
-/// How many recipients took a step, and how long the slowest needed.
+/// How many recipients complied with one stage of a withdrawal, and how long the slowest took.
 struct Compliance {
     hubs: usize,
     slowest: Option<String>,

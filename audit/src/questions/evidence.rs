@@ -39,7 +39,7 @@ struct CoveredLog {
 }
 
 impl QueryEvidence {
-    /// `history` is given for a question about objects, which needs private records.
+    /// Summarises the report. Pass `history` for queries about objects, which depend on private records.
     pub(super) fn of(report: &Report, history: Option<&AuditHistory>) -> Self {
         let is_opened = |id: &str| history.is_none_or(|history| history.logs.keys().any(|log| log.to_string() == id));
         let shown = report.logs.iter().filter(|log| is_opened(&log.log));

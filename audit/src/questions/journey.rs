@@ -242,7 +242,7 @@ fn summary(
     format!("{} The recipients' copies:\n  destroyed: {destroyed}{}", sentences.join(" "), lines.collect::<String>())
 }
 
-/// The steps that the RELEASE itself records.
+/// Returns the rows derived from the RELEASE record: the decision, its approvals, and which hubs got what.
 fn decision(
     names: &HubNameTable,
     log: &LogHistory,

@@ -29,7 +29,7 @@ pub struct MatchFilter {
     pub holders: Vec<String>,
     /// When the message was released.
     pub period: Period,
-    /// Totals for each day, asker and holder, in place of the messages.
+    /// Whether to list totals per day, querying hub and queried hub instead of individual messages.
     pub daily: bool,
 }
 
@@ -110,7 +110,7 @@ fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCoun
 fn summary(history: &AuditHistory, report: &Report, lines: &[MatchRow<'_>], totals: &DailyMatchCounts<'_>) -> String {
     let senders: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
     if senders.is_empty() {
-        return "Unknown: no bundle has a hub's own records.".to_owned();
+        return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
     let sent = |kind: MatchKind| {
         let of_kind = lines.iter().filter(|line| line.message.kind == kind);

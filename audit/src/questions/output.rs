@@ -77,7 +77,7 @@ impl AuditQueryResult<'_> {
         if !self.is_answered {
             return Ok(());
         }
-        // Programs read the verdict by its position, so these columns appear only for bundles that were exported with titles.
+        // Add the title columns only if a bundle has titles, because existing scripts find the verdict column by position.
         let all = self.table.columns;
         let columns =
             all.strip_suffix(&["format", "unverified_title"]).filter(|_| !self.evidence.has_titles).unwrap_or(all);

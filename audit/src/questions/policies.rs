@@ -91,7 +91,7 @@ pub(super) fn rules<'h>(
     for bundles in terms.iter().map(|term| &term.policy.bundles) {
         let digests: Vec<PolicyDigest> =
             bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
-        // A policy bundle can be loaded only together with the lower layers.
+        // A policy bundle can be loaded only together with the bundles that it builds on, such as the baseline.
         for (at, (digest, bundle)) in
             digests.iter().zip(bundles).enumerate().filter(|(_, (digest, _))| seen.insert(**digest))
         {

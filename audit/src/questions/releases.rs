@@ -120,7 +120,7 @@ impl<'h> SelectedReleases<'h> {
         let senders = self.history.senders().into_iter().filter(|hub| admits(&self.from, hub));
         let senders: BTreeSet<&str> = senders.map(|hub| names.short(&hub)).collect();
         if senders.is_empty() {
-            return "Unknown: no bundle has the sender's own records.".to_owned();
+            return "Unknown: the bundles do not contain the sender's private records.".to_owned();
         }
         let senders = list(senders);
         let recipients = list(self.to.iter().map(|hub| names.short(hub)));

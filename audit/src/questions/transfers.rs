@@ -71,7 +71,7 @@ fn summary(history: &AuditHistory, report: &Report) -> String {
     let senders = history.senders();
     let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short(hub)).collect();
     if hubs.is_empty() {
-        return "Unknown: no bundle has a hub's own records.".to_owned();
+        return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
     let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let what = if report.transfers.is_empty() { "no transfer" } else { "these transfers" };

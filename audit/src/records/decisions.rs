@@ -91,7 +91,7 @@ impl RecordChecker<'_, '_> {
         };
         let Some(audit) = self.or_invalid(at, PublishAudit::decode(audit)) else { return };
         let Some(release) = self.releases.get_mut(&audit.release) else {
-            // If openings are missing, the RELEASE may be among them, so its absence does not prove a violation.
+            // If private records are missing, the RELEASE may be among them, so its absence does not prove a violation.
             return if self.is_all_shown() {
                 self.invalid(at, "no RELEASE before it permits this PUBLISH")
             } else {
@@ -108,7 +108,7 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Counts a leaf whose content the bundle hides as a PUBLISH of the preceding RELEASE, if that still lacks one.
+    /// Attributes a leaf with undisclosed content to the preceding RELEASE, if that release still expects a PUBLISH leaf.
     pub(super) fn unopened_view(&mut self, at: &IndexedLeaf<'_>) {
         if at.leaf.kind == LeafKind::KeyGrant {
             return;
@@ -122,7 +122,7 @@ impl RecordChecker<'_, '_> {
         if let Some((uuid, version)) = self.releases.get(&commitment).map(OpenRelease::object)
             && self.gathered.journeys.object_of(&self.log, at.index).is_none()
         {
-            let what = "view published, its opening is not shown".to_owned();
+            let what = "view published, but the bundle does not reveal its record".to_owned();
             self.gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
         }
         if let Some(release) = self.releases.get(&commitment) {
@@ -139,7 +139,7 @@ impl RecordChecker<'_, '_> {
         self.audiences.grant(at.index, at.header, share, &mut self.gathered.findings);
     }
 
-    /// Stores a Fetch record with the best earlier release in this log. [`crate::fetches`] checks it across log generations.
+    /// Records an attachment download with the release that best justifies it. [`crate::fetches`] also searches earlier logs.
     pub(super) fn fetch(&mut self, at: &IndexedLeaf<'_>, opening: &Opening) {
         let Some(FetchShare { object, hub, .. }) = self.or_invalid(at, FetchShare::decode(&opening.share)) else {
             return;
@@ -151,7 +151,6 @@ impl RecordChecker<'_, '_> {
         self.out.attachments.fetches.push(FetchRecord { leaf, time, object, hub, ground, is_all_shown });
     }
 
-    /// Whether the bundle contains the private openings of all leaves so far.
     fn is_all_shown(&self) -> bool {
         self.openings.all_shown() && self.out.counts.openings_out_of_scope == 0
     }

@@ -1,4 +1,4 @@
-//! Replays a log's records: checks entries against leaves, public records against log and roster, and any private openings.
+//! Replays a log's records: checks entries against leaves, public records against the roster, and private commitment openings.
 
 mod decisions;
 mod openings;
@@ -48,17 +48,17 @@ pub(crate) struct RecordsReplay {
     pub(crate) counts: RecordCounts,
     /// For each other log, the largest size that this log confirmed with the correct root hash.
     pub(crate) confirmed: BTreeMap<LogId, u64>,
-    /// For each other log, the largest size in this log's HEADS leaves, even if no bundle has that many leaves.
+    /// For each other log, the largest size that this hub reports having seen, even if no bundle has that many leaves.
     pub(crate) named: BTreeMap<LogId, u64>,
     /// The permitted recipients of each view, according to the decision tables.
     pub(crate) recipients: RecipientsByView,
     /// The hub's receipts for logs that are in scope or whose owner's bundle is available.
     pub(crate) receipts: Vec<Receipt>,
-    /// The leaves whose private opening is missing and was not erased, formatted as ranges.
+    /// The leaves whose private commitment opening is missing and was not erased, formatted as ranges.
     pub(crate) unopened: String,
-    /// The number of leaves whose private opening is absent, including erased ones.
+    /// The number of leaves whose private commitment opening is absent, including erased ones.
     pub(crate) unopened_count: u64,
-    /// Leaves below this index require confirmation.
+    /// Leaves below this index must be confirmed by other hubs.
     pub(crate) scope_end: u64,
     pub(crate) closed: bool,
     pub(crate) departure: Option<DepartureDeclaration>,
@@ -77,14 +77,14 @@ pub(crate) struct RecordsReplay {
 pub struct RecordCounts {
     /// Leaves by kind.
     pub leaves: BTreeMap<&'static str, u64>,
-    /// Verified private openings, by record kind.
+    /// Verified commitment openings of private records, by record kind.
     pub private_openings: BTreeMap<String, u64>,
-    /// Private openings that are missing from the bundle and were not erased.
+    /// Private commitment openings that are missing from the bundle and were not erased.
     pub openings_missing: u64,
-    /// Private openings that are absent because they are outside the audited period or hubs.
+    /// Private commitment openings that are absent because they are outside the audited period or hubs.
     #[serde(skip_serializing_if = "is_zero")]
     pub openings_out_of_scope: u64,
-    /// Leaves whose opening was erased, according to an ERASE leaf.
+    /// Leaves whose commitment opening was erased, according to an ERASE leaf.
     pub erased: u64,
     /// RELEASE records for which re-evaluation reproduced every decision.
     pub releases_confirmed: u64,
@@ -92,17 +92,17 @@ pub struct RecordCounts {
     pub releases_not_confirmed: u64,
     /// Decisions that were re-evaluated.
     pub decisions: u64,
-    /// Heads of other logs that this log recorded and that match the replicas in the bundles.
+    /// Tree heads (size and root) of other logs that this log recorded and that match the copies in the bundles.
     pub heads_compared: u64,
-    /// Heads that could not be compared, because the replica is missing or too short.
+    /// Tree heads that could not be compared, because the bundles' copy of that log is missing or too short.
     pub heads_not_compared: u64,
-    /// Statements about other logs' leaves.
+    /// The hub's statements about other hubs' objects, such as receipts and erasures.
     pub statements: u64,
-    /// Views whose audience key went to exactly the hubs that their RELEASE permits.
+    /// Per-recipient views whose encryption key went to exactly the hubs that their RELEASE permits.
     pub audiences_confirmed: u64,
-    /// Other hubs' receipts of this log's views that its decisions permit.
+    /// Receipts that other hubs logged for this hub's objects, and that agree with its release decisions.
     pub receipts_confirmed: u64,
-    /// Views that are messages of private matching. They are checked like all others, and have no journey in the report.
+    /// Published private-matching messages. They are checked like other objects, but not listed in the report.
     #[serde(skip_serializing_if = "is_zero")]
     pub matching_views: u64,
 }
@@ -120,7 +120,7 @@ pub(crate) struct RecordChecker<'a, 'c> {
     /// Whether the bundle must contain the log's private records: it is the owner's, and `--public-only` is not set.
     shown: bool,
     own: bool,
-    /// Whether the bundle has any audit part of this log.
+    /// Whether the bundle has the auditor-only part of any record of this log.
     has_audit: bool,
     by: String,
     owner: Option<LogOwner>,
@@ -132,7 +132,7 @@ pub(crate) struct RecordChecker<'a, 'c> {
     audiences: AudienceChecker,
     roster_order: RosterOrder,
     openings: AbsentOpenings,
-    /// Confirmations in leaves that no valid checkpoint covers yet.
+    /// This hub's confirmations of other logs, pending until a valid checkpoint covers the leaves that contain them.
     unsigned: BTreeMap<LogId, u64>,
     withdrawn: BTreeMap<NodeHash, u64>,
     closed_at: Option<u64>,
@@ -233,11 +233,16 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
                     self.openings.note_missing(index);
                 }
                 self.unopened_view(&place);
-                // A PRIVATE leaf whose content is legitimately absent may be a periodic slot, which needs no confirmation.
+                // A legitimately undisclosed PRIVATE leaf may be a periodic time-slot leaf, which other hubs need not confirm.
                 heartbeat |= leaf.kind == LeafKind::Private && (is_excused || !self.shown);
                 if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(index))).is_some()
                 {
-                    self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "the audit part has no opening");
+                    self.gathered.findings.of_leaf(
+                        Verdict::Invalid,
+                        &self.log,
+                        index,
+                        "audit part has no commitment opening",
+                    );
                 }
             }
         }
@@ -375,7 +380,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             RecordKind::Fetch => self.fetch(at, opening),
             _ => {}
         }
-        // The handlers for Publish, Release and Slot report a missing audit part themselves.
+        // The handlers for Publish, Release and Slot records report a missing auditor-only part themselves.
         if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
             let what = format!("the audit part of this {kind:?} record is not shown");
             self.not_shown(at.index, &what);

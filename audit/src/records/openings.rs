@@ -1,32 +1,32 @@
-//! Tracks the private openings that are absent from a bundle, and which of them an ERASE record accounts for.
+//! Tracks the commitment openings (the private records behind leaves) that a bundle lacks, and which of them were erased.
 
 use std::collections::BTreeSet;
 
-/// Maximum number of tracked ranges of absent openings. Further leaves count as missing even if they were erased.
+/// Maximum number of tracked ranges of absent commitment openings. Further leaves count as missing even if they were erased.
 const RUNS_MAX: usize = 1 << 18;
 /// Maximum number of ranges listed in a finding.
 const RANGES_NAMED: usize = 12;
 
-/// The leaves of one log whose private opening is absent.
+/// The leaves of one log whose private commitment opening is not in the bundle.
 #[derive(Default)]
 pub(super) struct AbsentOpenings {
     /// Ascending half-open ranges.
     runs: Vec<(u64, u64)>,
     overflow: u64,
-    /// The unopened leaves that are known to be views of a RELEASE in the bundle.
+    /// Leaves with undisclosed content that are known to publish a per-recipient view of a RELEASE in the bundle.
     views: BTreeSet<u64>,
-    /// Leaves whose opening an ERASE declares destroyed.
+    /// Leaves whose commitment opening was destroyed, according to an ERASE record.
     erased: BTreeSet<u64>,
 }
 
 pub(super) struct AbsentOpeningsSummary {
-    /// The number of absent openings without an ERASE record.
+    /// The number of absent commitment openings without an ERASE record.
     pub(super) missing: u64,
     /// The first missing leaf indexes, formatted like `4-6, 9`.
     pub(super) ranges: String,
-    /// The number of absent openings with an ERASE record.
+    /// The number of absent commitment openings with an ERASE record.
     pub(super) erased: u64,
-    /// Erased leaves that are not known to be views. These are reported, so that a hub cannot hide a decision by erasing it.
+    /// Erased leaves that may not be PUBLISH records. These are reported, so that a hub cannot hide a decision by erasing it.
     pub(super) unexcused: Vec<u64>,
 }
 
@@ -46,7 +46,7 @@ impl AbsentOpenings {
         self.views.insert(index);
     }
 
-    /// Records an ERASE of leaf `index`. Ignored if the bundle still contains that leaf's opening.
+    /// Records an ERASE of leaf `index`. Ignored if the bundle still contains that leaf's commitment opening.
     pub(super) fn note_erased(&mut self, index: u64) {
         let run = self.runs.get(self.runs.partition_point(|(_, end)| *end <= index));
         if run.is_some_and(|(start, _)| *start <= index) {

@@ -54,7 +54,7 @@ impl RecordChecker<'_, '_> {
                         && before.origin == share.origin
                 });
                 if !same {
-                    self.invalid(at, "CONTINUES does not match the log's manifest");
+                    self.invalid(at, "CONTINUES record does not match the log's manifest");
                 }
                 self.predecessor(at, &share.log, share.size, share.root);
             }
@@ -76,7 +76,7 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Compares a head that this log confirms with the replica of the confirmed log.
+    /// Compares the size and root hash that this hub recorded for another log with the bundles' copy of that log.
     fn compare_head(&mut self, at: &IndexedLeaf<'_>, head: &LogHead) {
         self.out.named.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
@@ -99,7 +99,7 @@ impl RecordChecker<'_, '_> {
         if let Err((verdict, what)) = crate::membership::named(rosters, version, digest) {
             self.gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         }
-        // The newest roster determines who must confirm, so its absence matters even if this log is out of scope.
+        // The newest roster determines which hubs must witness logs, so report its absence even if this log is out of scope.
         if version > rosters.current().version() {
             self.gathered.findings.weigh_in_any_scope(Verdict::Incomplete);
         }
@@ -143,7 +143,10 @@ impl RecordChecker<'_, '_> {
     fn predecessor(&mut self, at: &IndexedLeaf<'_>, log: &LogId, size: TreeSize, root: NodeHash) {
         let known = self.cx.trees.get(log).and_then(|tree| tree.root_at(size));
         if known.is_some_and(|known| known != root) {
-            let what = format!("leaf {} of its successor continues another root at size {size}", at.index);
+            let what = format!(
+                "the log that replaces this one records, in its leaf {}, a different root hash for this log at size {size}",
+                at.index
+            );
             self.gathered.findings.of_log(Verdict::Diverged, log, what);
         }
     }

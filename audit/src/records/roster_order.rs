@@ -1,16 +1,16 @@
-//! Checks that a hub does not decide under a roster after logging a newer one.
+//! Checks that a hub does not base a release decision on an old roster after it has logged a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::chain::RosterChain;
 
-/// How many HEADS leaves may overtake a RELEASE in the writer's queue. This limits what backdating a leaf can achieve.
+/// How many periodic HEADS leaves may be logged while a RELEASE is still queued. This bounds how far a release can be backdated.
 const OVERTAKING_HEADS_MAX: u64 = 3;
 
 /// Tracks where a log first referred to each roster version.
 pub(super) struct RosterOrder {
-    /// Conflicting rosters are left out: a hub that learns of a conflict rightly returns to the version before.
+    /// Digests of the rosters in force. Excludes conflicting rosters, because a hub rightly reverts to the version before them.
     in_force: BTreeSet<RosterDigest>,
     first_named: BTreeMap<RosterVersion, RosterMention>,
     heads: u64,

@@ -33,7 +33,7 @@ impl ExpectedRecords {
         Self { period, is_by_hub: signed.is_some_and(|signed| signed.selects_for(&cx.concerning, &cx.period)) }
     }
 
-    /// Whether the private opening of this leaf may be absent.
+    /// Whether the bundle may omit this leaf's private record.
     pub(super) fn excuses(&self, index: u64) -> bool {
         self.is_by_hub || !self.period.contains(&index)
     }

@@ -1,4 +1,4 @@
-//! Checks slot leaves, which commit to a hub's statements about the objects of other hubs.
+//! Checks time-slot leaves: periodic log entries that commit to a hub's receipts and erasures of other hubs' objects.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, UnixSeconds};
@@ -14,11 +14,11 @@ use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 use crate::words::plain;
 
-/// A hub's statement that it decrypted a leaf of another log.
+/// A hub's logged statement that it received and decrypted what a leaf of another log published.
 pub(crate) struct Receipt {
     pub(crate) log: LogId,
     pub(crate) index: u64,
-    /// Index of the slot leaf in the receiver's log.
+    /// Index of the time-slot leaf that contains this receipt, in the receiver's log.
     pub(crate) slot: u64,
     /// The time of receipt, by the receiver's clock.
     pub(crate) time: UnixSeconds,
@@ -32,12 +32,12 @@ impl RecordChecker<'_, '_> {
             return;
         };
         let Some(audit) = audit else {
-            return self.not_shown(at.index, "the statements of this slot are not shown");
+            return self.not_shown(at.index, "this time slot's statements are not in the bundle");
         };
         let rebuilt = SlotAudit::decode(audit).and_then(|part| Ok((part.slot(share.start)?, part)));
         let Some((slot, part)) = self.or_invalid(at, rebuilt) else { return };
         if slot.share(share.suite) != share {
-            return self.invalid(at, "the statements do not match the slot's commitment");
+            return self.invalid(at, "the statements do not match the time slot's commitment");
         }
         for statement in &part.statements {
             self.statement(at, statement);
@@ -65,7 +65,7 @@ impl RecordChecker<'_, '_> {
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
         self.note_event(at, target.log, target.index, LeafEventKind::of(statement));
-        // Journeys exist only for logs whose owner's bundle is available.
+        // Object histories are built only for logs whose owner's bundle is available.
         if !self.cx.opened.contains(&target.log) {
             return;
         }

@@ -77,7 +77,7 @@ impl RecordChecker<'_, '_> {
         fits
     }
 
-    /// Whether a log is an earlier generation of this one.
+    /// Whether this log succeeds `earlier`, as a later log generation of the same hub.
     fn continues(&self, earlier: &LogId) -> bool {
         let hub = self.cx.chain.as_ref().and_then(|chain| log_entry(chain, &self.log)).map(|(hub, _)| hub);
         let mut before = hub.iter().flat_map(|hub| &hub.logs).take_while(|log| log.id != self.log);

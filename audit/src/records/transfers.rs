@@ -27,7 +27,7 @@ impl RecordChecker<'_, '_> {
         let items = match audit.map(|audit| TransferAudit::open(audit, &share)) {
             Some(Ok(audit)) => audit.items,
             Some(Err(error)) => return self.invalid(at, error.to_string()),
-            // The caller reports the missing audit part.
+            // The caller reports that the record's auditor-only part is missing.
             None => return,
         };
         let TransferShare { receiver, link, number: file, .. } = share;
@@ -62,7 +62,7 @@ impl RecordChecker<'_, '_> {
     /// Returns the strictest label that this transfer file was allowed to carry.
     fn ceiling(&self, occasion: &TransferContext, share: &TransferShare) -> Result<Tlp, &'static str> {
         if !self.cx.agreements.has_role_for(occasion, share.link) {
-            return Err("the hub's roles in the roster do not fit this kind of link");
+            return Err("the hub's roles in the roster do not allow this link type (bridge or air gap)");
         }
         match share.link {
             PartnerLinkKind::Bridge => {
@@ -72,7 +72,7 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Records the label of a released object's container. If it exceeds a bridge's ceiling, no part of the object may cross.
+    /// Records a released object's top-level TLP label. If that exceeds a partner's TLP limit, no part may be exported to it.
     pub(super) fn note_container(&mut self, table: &ReleaseAudit) {
         let container = table.container_class().and_then(|class| table.classes.get(class as usize));
         if let Some(container) = container.filter(|_| self.cx.agreements.has_bridge) {
@@ -92,7 +92,7 @@ impl RecordChecker<'_, '_> {
         self.import(at, &share)
     }
 
-    /// Checks a view that has an origin proof, and describes where it is from.
+    /// Verifies the origin proof of an object imported from another consortium, and describes where it came from.
     pub(super) fn import(&mut self, at: &IndexedLeaf<'_>, share: &PublishShare) -> Option<String> {
         let proof = match OriginProof::of_share(share) {
             Ok(proof) => proof?,
@@ -139,7 +139,7 @@ impl RecordChecker<'_, '_> {
         link: Option<PartnerLinkKind>,
     ) -> Result<OriginProofStatus, String> {
         if share.parents != Some(vec![proof.leaf()]) {
-            return Err("its origin's leaf is not its only parent".to_owned());
+            return Err("the record must name the leaf in its origin proof as its only parent".to_owned());
         }
         let agreements = &self.cx.agreements;
         let Some(rosters) = agreements.chains.get(&proof.consortium()) else {

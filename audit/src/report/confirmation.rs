@@ -1,4 +1,4 @@
-//! Explains the confirmation rule, how far each log in scope meets it, and what to do if a log falls short.
+//! Explains how many other hubs must confirm (witness) a log, how far each log meets that, and what to do if one falls short.
 
 use std::collections::BTreeSet;
 

@@ -33,7 +33,7 @@ impl AuditLimitations {
         }
         let erased: u64 = in_scope().map(|log| log.records.erased).sum();
         if erased > 0 {
-            list.push(format!("The openings of {erased} leaves were erased: their markings could not be compared."));
+            list.push(format!("The records of {erased} leaves were erased: their markings could not be compared."));
         }
         let left_out: u64 = in_scope().map(|log| log.records.openings_out_of_scope).sum();
         if left_out > 0 {

@@ -67,12 +67,12 @@ pub struct Report {
     pub rosters: Option<RosterReport>,
     /// The logs, sorted by id.
     pub logs: Vec<LogReport>,
-    /// `None` if the verdict is UNANCHORED or worse.
+    /// How far other hubs have confirmed the logs; `None` if the verdict is UNANCHORED or worse.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirmation: Option<ConfirmationSummary>,
-    /// The objects' journeys, sorted by log, UUID and version.
+    /// Each object's history from release to erasure, sorted by log, UUID and version.
     pub objects: Vec<ObjectJourney>,
-    /// The number of leaves whose objects were omitted because of the limit.
+    /// The number of log leaves left out of `objects`, because the report lists a limited number of objects.
     pub objects_omitted: u64,
     #[serde(skip_serializing_if = "AlertReport::is_empty")]
     pub(crate) alerts: AlertReport,
@@ -130,7 +130,7 @@ pub struct RosterReport {
     pub rescued: Vec<u64>,
     /// Versions for which officers signed conflicting rosters. An unresolved conflict is also reported as a finding.
     pub twins: Vec<u64>,
-    /// Officers' suspensions that the exporting hubs acted on.
+    /// Hub suspensions that an officer signed and the exporting hubs applied.
     pub suspensions: Vec<SuspensionReport>,
 }
 
@@ -159,7 +159,7 @@ pub struct LogReport {
     pub checkpoints: u64,
     /// Time stamp of the newest checkpoint.
     pub newest: Option<u64>,
-    /// Leaves before this index need confirmation.
+    /// Leaves before this index must be confirmed by other hubs.
     pub scope_end: u64,
     /// The confirmations by other hubs.
     pub confirmations: Option<ConfirmationTally>,

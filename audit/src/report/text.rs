@@ -15,7 +15,6 @@ impl Report {
     /// Renders the report as human-readable text.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
-        // Writing to a String cannot fail.
         let _ = self.write_text(&mut out);
         out
     }
@@ -113,7 +112,7 @@ impl Report {
             }
         }
         if self.alerts.steps_omitted > 0 {
-            writeln!(out, "\nand {} steps of alerts that are older or unreadable", self.alerts.steps_omitted)?;
+            writeln!(out, "\n{} older or unreadable alert steps are not listed", self.alerts.steps_omitted)?;
         }
         Ok(())
     }
@@ -133,7 +132,7 @@ impl Report {
             }
         }
         if self.objects_omitted > 0 {
-            writeln!(out, "\nand {} more leaves of further objects", self.objects_omitted)?;
+            writeln!(out, "\n{} log entries about other objects are not listed", self.objects_omitted)?;
         }
         if !self.objects.is_empty() {
             writeln!(out, "\n{}", self.titles.notes().join("\n"))?;
@@ -196,7 +195,7 @@ impl LogReport {
             let RecordCounts { audiences_confirmed, receipts_confirmed, .. } = self.records;
             writeln!(
                 out,
-                "  as decided: {audiences_confirmed} audiences, {receipts_confirmed} receipts of other hubs"
+                "  consistent with the decisions: {audiences_confirmed} audiences, {receipts_confirmed} receipts of other hubs"
             )?;
         }
         if self.records.matching_views > 0 {

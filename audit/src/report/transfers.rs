@@ -83,19 +83,19 @@ impl PartnerReport {
         if self.objects_arrived > 0 {
             text += &format!(" {}", self.checks());
         }
-        text.extend(self.verdict.map(|verdict| format!(" Its own bundles are {verdict}.")));
+        text.extend(self.verdict.map(|verdict| format!(" The partner's own bundles are {verdict}.")));
         text
     }
 
     fn checks(&self) -> String {
         let origins = match self.objects_arrived - self.origins_verified {
             0 => "Every origin is verified.".to_owned(),
-            others => format!("The origin of {} is NOT verified.", thousands(others)),
+            others => format!("The origin is NOT verified for {} of the imports.", thousands(others)),
         };
         let records = match (self.verdict, self.objects_arrived - self.records_found) {
-            (None, _) => "Without its own bundles, its Transfer records were not compared.".to_owned(),
-            (Some(_), 0) => "Its Transfer records list every one.".to_owned(),
-            (Some(_), others) => format!("No Transfer record is shown for {}.", thousands(others)),
+            (None, _) => "Without the partner's bundles, its Transfer records were not compared.".to_owned(),
+            (Some(_), 0) => "The partner's Transfer records list every import.".to_owned(),
+            (Some(_), others) => format!("Imports without a Transfer record: {}.", thousands(others)),
         };
         format!("{origins} {records}")
     }

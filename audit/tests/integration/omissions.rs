@@ -157,7 +157,7 @@ const OMISSIONS: &[TamperingCase] = &[
     ("the link from a view to its RELEASE", Incomplete, "names its RELEASE", |o| {
         o.drop_audit_part_of(RecordKind::Publish)
     }),
-    ("the receipts of a slot", Incomplete, "statements of this slot", |o| o.drop_audit_part_of(RecordKind::Slot)),
+    ("the receipts of a slot", Incomplete, "time slot's statements", |o| o.drop_audit_part_of(RecordKind::Slot)),
     ("the audit part of a grant", Incomplete, "KeyGrant record", |o| o.drop_audit_part_of(RecordKind::KeyGrant)),
     ("the header that names an audience", Invalid, "header", |o| {
         let story = o.story;

@@ -118,7 +118,7 @@ fn an_import_needs_an_entry_for_its_hub_and_its_label() {
     let other_hub = Bridge::build_with(|_, inward| inward.hub = hub_id(2));
     expect(&imported(other_hub, Tlp::Green), Verdict::Invalid, "the roster names another hub");
     let other_link = Bridge::build_with(|_, inward| inward.link = PartnerLinkKind::AirGap);
-    expect(&imported(other_link, Tlp::Green), Verdict::Invalid, "its roles do not fit the link");
+    expect(&imported(other_link, Tlp::Green), Verdict::Invalid, "its roles do not allow this link");
     expect(&imported(Bridge::build(), Tlp::Amber), Verdict::Invalid, "TLP:AMBER is above the ceiling, TLP:GREEN");
     let higher = Bridge::build_with(|_, inward| inward.ceiling = Tlp::Amber);
     expect_clean(&imported(higher, Tlp::Amber), Verdict::Witnessed);
@@ -166,7 +166,7 @@ fn objects_leave_a_bridge_only_under_its_entry_and_withdrawals_always() {
     expect(&exported(unlisted), Verdict::Invalid, "has objects, but the roster lists no such partner");
     let mut disguised = Bridge::build();
     disguised.link = PartnerLinkKind::AirGap;
-    expect(&exported(disguised), Verdict::Invalid, "do not fit this kind of link");
+    expect(&exported(disguised), Verdict::Invalid, "roster do not allow this link type");
 
     let mut ended = Bridge::build();
     ended.set_clocks(END + 300);

@@ -198,7 +198,7 @@ fn checkpoints_are_signed_by_the_keys_of_their_time() {
     let root = story.logs[0].tree.root();
     let before = UnixSeconds(START - 1);
     story.logs[0].checkpoint_of(root, before);
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "outside every key period");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "no key of the log was valid");
     let mut story = AuditFixture::told();
     story.logs[0].signer = crate::support::signers::Signer::log();
     story.logs[0].checkpoint();
@@ -419,7 +419,7 @@ fn openings_are_there_or_erased() {
     let mut story = AuditFixture::told();
     let release = story.release;
     story.logs[0].beside.remove(&release);
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "audit part has no opening");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "has no commitment opening");
     story.logs[0].audits.remove(&release);
     let report = audit(&story, &story.export(0));
     expect(&report, Verdict::Incomplete, "neither shown nor erased");

@@ -52,9 +52,9 @@ fn the_report_shows_how_long_a_warning_took() {
         "2027-04-05T08:00:00Z  awareness",
         "after 10 min 0 s: Estonia sends the alert (",
         "after 12 min 5 s: Austria acknowledges the alert",
-        "after 1 h 6 min: Austria sends the early warning (its release is not shown)",
+        "after 1 h 6 min: Austria sends the early warning (its release is not in the bundle)",
         "Austria delivers the early warning to `<cnw>`",
-        "1 steps of alerts that are older or unreadable",
+        "1 older or unreadable alert steps",
     ];
     let text = months.run("replay ALL").expect(0, &lines).stdout;
     assert!(!text.contains("receives the acknowledgement"), "{text}");

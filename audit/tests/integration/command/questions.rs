@@ -33,7 +33,7 @@ fn an_answer_says_whose_records_it_lacks() {
     let run = months.run("releases at.tar --to FI --json").expect(0, &[]);
     assert_eq!(run.json()["evidence"]["without_private_records"], serde_json::json!(["EE", "FI", "LU"]));
     assert!(run.rows(&["state"]).iter().all(|state| state == "unknown"));
-    months.run("releases at.tar --from EE").expect(12, &["INCOMPLETE", "no bundle has the sender's own records"]);
+    months.run("releases at.tar --from EE").expect(12, &["INCOMPLETE", "not contain the sender's private records"]);
     months.run("releases at.tar --to XX").expect(2, &["unknown hub `XX`", "EE (hub.ee.example)"]);
     months.run("releases at.tar --since 2027-04 --until 2027-03").expect(2, &["ends before it begins"]);
 }

@@ -57,7 +57,7 @@ fn an_object_and_its_withdrawal_are_followed_across() {
     let expected = ["left LU south 1 object FI null null", "left LU south 2 withdrawal null null personal-data"];
     assert_eq!(left.rows(&columns), expected);
     let arrived = south("transfers south.tar --partner-bundle north.tar --json");
-    let arrived = arrived.expect(0, &["Its Transfer records list every one."]);
+    let arrived = arrived.expect(0, &["The partner's Transfer records list every import."]);
     assert_eq!(arrived.rows(&columns), ["arrived LU north 1 object FI verified personal-data"]);
     let csv = south("transfers with-roster.tar --csv").expect(0, &["Transfer records were not compared"]).stdout;
     assert!(csv.starts_with("time,direction,hub,") && csv.contains(",arrived,LU,north,,object,"), "{csv}");
