@@ -1,4 +1,4 @@
-//! Requests to join, from a hub or an associate. Officers decide on both in the same way.
+//! Requests to join, from a hub or an associate (a member without a hub). Officers decide on both in the same way.
 
 use std::path::Path;
 
@@ -52,7 +52,6 @@ impl Applicant {
         }
     }
 
-    /// The display name.
     pub(crate) fn name(&self) -> String {
         match self {
             Self::Hub(request) => format!("{} ({})", request.body().domain, request.body().country),

@@ -17,7 +17,6 @@ pub(crate) fn words(at: UnixSeconds) -> String {
     seconds.map_or_else(|| format!("{at} s"), |timestamp| timestamp.to_string())
 }
 
-/// Formats the UTC date of a time.
 pub(crate) fn date(at: UnixSeconds) -> String {
     words(at).split('T').next().unwrap_or_default().to_owned()
 }

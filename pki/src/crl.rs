@@ -27,10 +27,10 @@ use crate::membership::ChainArguments;
 use crate::report::CommandReport;
 use crate::{files, membership};
 
-/// The newest list, among the public files of the ceremony.
+/// The file name of the current revocation list, in the ceremony's public directory.
 pub(crate) const FILE: &str = "issuing.crl";
 const DAYS: u64 = 7;
-/// An entry stays until its certificate has expired and one more list has named it (RFC 5280 section 3.3).
+/// How long a revocation stays listed: until the certificate expires, plus one CRL period (RFC 5280 section 3.3).
 const KEPT_SECONDS: u64 = (HUB_DAYS + DAYS) * DAY;
 const SERIAL_BYTES_MAX: usize = 20;
 
@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, json))
 }
 
-/// The newest list, if there ever was one.
+/// Loads the current revocation list, or `None` if none was issued yet.
 pub(crate) fn newest(path: &Path, authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
     let Some(pem) = files::read_if_present(path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
     Ok(Some(parse_crl(&pem, authority.certificate())?))

@@ -114,7 +114,7 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(cannot)
 }
 
-/// SHA-256 of a document of evidence.
+/// Returns the SHA-256 of a supporting document for a request to join.
 pub(crate) fn digest(path: &Path) -> Result<[u8; 32]> {
     Ok(Sha256::digest(read(path, EVIDENCE_BYTES_MAX)?).into())
 }

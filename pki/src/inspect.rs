@@ -202,7 +202,7 @@ fn succession(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("succession-request", lines)))
 }
 
-/// Two rosters of one version, signed by a quorum each.
+/// Describes evidence of a roster conflict: two rosters of the same version, each signed by a quorum.
 fn twins(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(twins) = codec::decode::<RosterConflictEvidence>(bytes, 2 * ROSTER_BYTES_MAX) else { return Ok(None) };
     let mut lines = vec![

@@ -105,7 +105,7 @@ fn no_key(hub: &HubId) -> PkiError {
     PkiError::NotListed(hub.to_string())
 }
 
-/// Certificates and chain, encrypted to the hub: opening it shows that the hub holds the key.
+/// Encrypts the certificates and roster chain to the hub. Decrypting them proves that the hub holds the key.
 fn welcome(chain: &RosterChain, applicant: &CertificateApplicant, certificates: [Vec<u8>; 3]) -> Result<WelcomeBundle> {
     let consortium = chain.founding().consortium();
     let CertificateApplicant { hub, encryption_key, .. } = applicant;

@@ -134,7 +134,7 @@ impl IssuingAuthority {
     }
 }
 
-/// The certificates of a hub in the register of an issuing CA's directory.
+/// Returns the certificates issued to a hub, as recorded in the issuing CA's directory.
 pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>> {
     let folder = folder(directory, hub);
     if !folder.exists() {

@@ -1,4 +1,4 @@
-//! Loading and verifying the chain that a command works on.
+//! Loads and verifies the roster chain (all signed versions of the member list) for a command.
 
 use std::path::{Path, PathBuf};
 

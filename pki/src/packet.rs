@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 use crate::error::Result;
 use crate::files;
 
-/// A proposal, its signature, and a decision for each hub of a full roster.
+/// Maximum packet size: a roster proposal, its signature, and one decision per hub of a full roster.
 pub(crate) const PACKET_BYTES_MAX: usize = ROSTER_BYTES_MAX + (HUBS_MAX + 2) * STATEMENT_BYTES_MAX;
 const FORMAT: &str = "cresset officer packet 1";
 

@@ -1,4 +1,4 @@
-//! The policy bundle that a consortium agrees on: made from Cedar files, named by the roster.
+//! The consortium's shared policy bundle, built from Cedar files. The roster lists its digest.
 
 use std::path::{Path, PathBuf};
 

@@ -113,7 +113,7 @@ impl AuditBundleDirectory {
         Ok(self.leaves(log, n, width)?.get(at).copied())
     }
 
-    /// Decrypts a log's backups. Each backup has a leaf of its own; a later backup's fuller record of that leaf takes priority.
+    /// Decrypts a log's backups. Each backup is itself logged; if a later backup has a fuller record of that leaf, it is used.
     fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups> {
         let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, closed: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
@@ -176,7 +176,7 @@ impl AuditBundleDirectory {
         writer.finish(manifest)
     }
 
-    /// Writes a log's sidecar files with headers, public openings, and only the private openings in `opened`.
+    /// Writes the files that accompany a log's leaves: headers, public commitment openings, and the private ones in `opened`.
     fn write_sidecars(
         &self,
         writer: &mut AuditBundleWriter,

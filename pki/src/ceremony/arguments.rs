@@ -14,7 +14,7 @@ pub(crate) enum CeremonyCommand {
     Draft(DraftArguments),
     /// Show version 0 of the roster, and sign it.
     Sign(SignArguments),
-    /// Show whose turn it is.
+    /// Show which key holder must do the next ceremony step.
     Status(FolderArguments),
     /// Write roster, certificates and transcript, after all officers have signed.
     Finish(FolderArguments),

@@ -19,7 +19,7 @@ pub(super) struct CeremonyPlanFile {
     pub(super) name: String,
     /// Roles of the officers.
     pub(super) officers: Vec<String>,
-    /// Officers whose signatures make a roster valid; a majority of them if absent.
+    /// The number of officers who must sign a roster; a majority by default.
     pub(super) quorum: Option<u32>,
     /// Validity of roster version 0 in days.
     #[serde(default = "life_days")]
@@ -31,7 +31,6 @@ pub(super) struct CeremonyPlanFile {
 pub(super) struct CeremonyPlan {
     text: String,
     pub(super) name: String,
-    /// Sorted roles.
     pub(super) officers: Vec<String>,
     pub(super) quorum: u32,
     pub(super) days: u64,

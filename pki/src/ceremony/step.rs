@@ -15,7 +15,7 @@ use minicbor::{Decode, Encode};
 use crate::clock;
 use crate::error::CeremonyError;
 
-/// The longest step holds certificates and the body of version 0: less than 5 KiB an officer.
+/// Maximum size of a step. The largest holds the certificates and roster version 0, at less than 5 KiB per officer.
 pub(super) const STEP_BYTES_MAX: usize = 256 << 10;
 
 const TOOL: &str = concat!("cresset-pki ", env!("CARGO_PKG_VERSION"));
@@ -45,7 +45,7 @@ pub(super) enum CeremonyAction {
         #[cbor(n(2), with = "minicbor::bytes")]
         body: Vec<u8>,
     },
-    /// An officer has signed version 0.
+    /// An officer has signed roster version 0.
     #[n(3)]
     RosterSignature(#[n(0)] OfficerSignatures),
 }
@@ -76,7 +76,7 @@ pub(super) struct SignedCeremonyStep {
     body: Vec<u8>,
     #[n(1)]
     p384: P384Signature,
-    /// Officers have hybrid keys, certification authorities do not.
+    /// The post-quantum signature. Absent for CAs, which have only P-384 keys.
     #[n(2)]
     ml_dsa_87: Option<MlDsa87Signature>,
 }

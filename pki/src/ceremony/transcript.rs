@@ -23,7 +23,7 @@ pub(super) struct Transcript {
     /// The issuing CA's key.
     #[n(2)]
     pub(super) issuing: SignedCeremonyStep,
-    /// Certificates and version 0.
+    /// The root's step, with the CA certificates and roster version 0.
     #[n(3)]
     pub(super) draft: SignedCeremonyStep,
     /// Officers' signatures, by ascending role.

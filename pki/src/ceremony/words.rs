@@ -35,14 +35,13 @@ pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
     lines
 }
 
-/// An officer's role and keys.
 pub(super) fn seat(officer: &Officer) -> String {
     let p384 = short_hex(p384_spki_digest(&officer.keys.p384).as_bytes());
     let ml_dsa = short_hex(&Sha256::digest(officer.keys.ml_dsa_87.as_bytes()));
     format!("{:<16} p-384 {p384}  ml-dsa-87 {ml_dsa}", officer.role)
 }
 
-/// The id in groups of digits, a few to a line.
+/// Formats the consortium id as lines of digit groups, for reading aloud.
 pub(super) fn spoken(id: &ConsortiumId) -> Vec<String> {
     spoken_groups(id).chunks(GROUPS_PER_LINE).map(|groups| groups.join(" ")).collect()
 }
@@ -67,7 +66,6 @@ pub(super) fn qr_code(id: &ConsortiumId, surface: QrBackground) -> Vec<String> {
     drawn.unwrap_or_default().lines().map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// One step as a line of the transcript.
 pub(super) fn step(step: &StepBody) -> String {
     let what = match &step.act {
         CeremonyAction::OfficerKeys(officer) => {
@@ -92,7 +90,6 @@ pub(super) fn page(founded: &CompletedCeremony) -> String {
     let id = founded.draft.consortium();
     let mut page = String::new();
     let mut line = |text: &str| {
-        // Writing to a string cannot fail.
         let _ = writeln!(page, "{text}");
     };
     line(&format!("FOUNDING OF `{}`, {}", roster.name, clock::words(roster.issued)));

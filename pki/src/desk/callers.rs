@@ -95,7 +95,7 @@ impl Drop for ConnectionCountGuard {
 }
 
 impl DeadlineConnection {
-    /// The connection, unless its time is over.
+    /// Returns the stream, or an error once the connection's deadline has passed.
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         match self.end.as_mut().poll(context) {
             Poll::Ready(()) => Err(io::ErrorKind::TimedOut.into()),

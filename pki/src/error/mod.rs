@@ -122,7 +122,7 @@ pub(crate) enum PkiError {
     RosterExpired(RosterVersion),
     #[error("this officer has already signed version {version} with digest {signed}")]
     SecondDigest { version: RosterVersion, signed: RosterDigest },
-    #[error("this officer has signed version {version} with digest {signed}, which is not the rescue")]
+    #[error("this officer has signed version {version} with digest {signed}, so cannot sign a different rescue roster")]
     SignedBeforeRescue { version: RosterVersion, signed: RosterDigest },
     #[error("hub {0} is not active in the newest roster with this TLS key")]
     NotListed(String),
@@ -311,7 +311,7 @@ impl PkiError {
             Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
             Self::RosterExpired(_) => Some("renew it first: `cresset-pki roster next --renew`, `sign`, `assemble`"),
             Self::Exists { .. } => Some("choose a new path; nothing is overwritten"),
-            Self::InOffice { .. } => Some("an officer of another consortium needs a token and a directory of its own"),
+            Self::InOffice { .. } => Some("use a separate token and directory for each consortium"),
             Self::Ceremony(error) => error.hint(),
             Self::Enrolment(EnrolmentError::Expired) | Self::Renewal(RenewalError::Overtaken) => {
                 Some("ask the hub for a new request")

@@ -45,16 +45,16 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
         && codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX).is_ok()
     {
         request.check(&roster.consortium(), now, &Verifier)?.check_against(&roster)?;
-        return Ok(Some(format!("proofs verify, and the hub is new to version {version}")));
+        return Ok(Some(format!("proofs verify, and the hub is not yet in roster version {version}")));
     }
     if AssociateRequest::from_bytes(bytes).is_ok() {
         CheckedAssociate::read(bytes, &roster.consortium(), now)?.check_against(&roster)?;
-        return Ok(Some(format!("name and key are new to version {version}")));
+        return Ok(Some(format!("name and key are not yet in roster version {version}")));
     }
     if let Ok(copy) = SealedContactDirectory::from_bytes(bytes) {
         let reader = roster.body().associates.iter().find(|associate| associate.name == copy.to);
         return Ok(Some(reader.map_or_else(
-            || format!("for somebody whom version {version} does not list"),
+            || format!("encrypted to a recipient that roster version {version} does not list"),
             |reader| format!("for the {} `{}`", reader.role.word(), reader.name),
         )));
     }

@@ -42,7 +42,7 @@ pub(crate) struct NextArguments {
     /// An officer's approval or packet.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) approval: Vec<PathBuf>,
-    /// Accept a hub's request for a new log generation.
+    /// Accept a hub's request to start a new log that continues its old one.
     #[arg(long, value_name = "FILE")]
     pub(crate) generation: Vec<PathBuf>,
     /// Accept a hub's request for new keys (from `cresset renew`).
@@ -176,7 +176,7 @@ pub(crate) struct OfficerChanges {
     /// Add an officer: the file from `cresset-pki officer offer`.
     #[arg(long, value_name = "FILE")]
     pub(crate) add_officer: Vec<PathBuf>,
-    /// Replace an officer's keys with those of this offer.
+    /// Replace an officer's keys with those in this file from `cresset-pki officer offer`.
     #[arg(long, value_name = "FILE")]
     pub(crate) replace_officer: Vec<PathBuf>,
     /// Remove an officer.
@@ -222,7 +222,7 @@ pub(crate) struct PartnerChanges {
     /// Add another consortium as a partner, by the id that its `roster show` prints. It needs the next four options.
     #[arg(long, value_name = "NAME=ID")]
     pub(crate) partner: Vec<String>,
-    /// Our hub for a partner. With the role `bridge` it is a bridge; without it, the isolated end of an air gap.
+    /// Our hub that exchanges files with a partner. Without the role `bridge`, it is the isolated end of an air gap.
     #[arg(long, value_name = "NAME=HUB")]
     pub(crate) partner_hub: Vec<String>,
     /// The agreement with a partner. The roster lists its SHA-256.
@@ -286,7 +286,7 @@ pub(crate) struct EndorseArguments {
     pub(crate) out: PathBuf,
 }
 
-// The approvals that replace a lost quorum.
+// The root key's and the hubs' approvals, which authorise a roster when too few officers are left.
 #[derive(Debug, Args)]
 pub(crate) struct RescueFiles {
     /// The root key's endorsement, from `cresset-pki roster endorse`.

@@ -47,7 +47,7 @@ pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> V
     let agreed = Partners::of_chain(chain).unwrap_or_default();
     let restored = partners.all().iter().filter(|it| listed.all().contains(it) && !agreed.all().contains(it));
     for Partner { name, .. } in restored {
-        lines.push(format!("! partner {name} gets the terms back that it had before the conflicting versions"));
+        lines.push(format!("! partner {name} reverts to the terms that it had before the conflicting versions"));
     }
     lines
 }
@@ -273,7 +273,6 @@ fn log_words(log: &LogEntry) -> String {
         let until = until.map_or_else(|| "open".to_owned(), clock::words);
         let classical = p384(&keys.p384);
         let post_quantum = key(keys.ml_dsa_65.as_bytes());
-        // Writing to a string cannot fail.
         let _ = write!(words, " [{} to {until}: {classical}, {post_quantum}]", clock::words(*from));
     }
     words

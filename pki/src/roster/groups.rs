@@ -172,7 +172,7 @@ fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Assigns the next version and a new salt, unless the document is identical in every predecessor roster.
+/// Gives a group document a new version and salt, unless it is identical in every predecessor roster.
 fn number(chain: &RosterChain, known: Option<&GroupDocument>, document: &mut GroupDocument) -> Result<()> {
     let newest = chain.newest();
     let entries = newest.iter().filter_map(|roster| roster.group(&document.id));

@@ -28,7 +28,7 @@ use crate::packet::OfficerPacket;
 use crate::report::CommandReport;
 use crate::{files, membership, policy};
 
-/// The next version without any change, valid from now on.
+/// Drafts the next roster version with unchanged content, valid from now for `days`.
 pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
     let issued = clock::now();
     RosterBody { issued, expires: UnixSeconds(issued.0.saturating_add(days.saturating_mul(DAY))), ..chain.draft() }
@@ -120,7 +120,7 @@ fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments
         };
         let mut own = about_it(&approvals)?;
         used += own.len();
-        // A packet also holds decisions about other requests.
+        // An officer's packet file may hold decisions about other requests too, so filter them.
         own.extend(about_it(&packed)?);
         request.admit(&own, prev, body, now)?;
     }
@@ -144,7 +144,7 @@ fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextA
         let before = checked.before();
         let reason = match before.reason {
             EndReason::Planned => "as planned",
-            EndReason::Lost => "leaves are lost",
+            EndReason::Lost => "log entries were lost",
             EndReason::Forked => "it forked",
             EndReason::KeyCompromise => "a key was compromised",
         };

@@ -51,7 +51,7 @@ pub(super) fn open_changed(
     let consortium = prev.consortium();
     let recipient = StanzaRecipient::Officer(role.to_owned());
     let open = |of: &RosterBody, entry: &GroupEntry| open_group_document(of, &consortium, entry, &recipient, pair);
-    // Only for comparison, so a failure here hides nothing.
+    // The group's previous version is shown only for comparison, so a failure to decrypt it can be ignored.
     let before = |entry: &GroupEntry| {
         let document = open(prev.body(), prev.group(&entry.id)?).ok().flatten()?;
         Some(GroupDescription::of(prev.body(), &document))

@@ -65,7 +65,7 @@ fn changed(name: &str, before: Option<&Partner>, body: &RosterBody, changes: &Pa
     let is_moved = consortium.is_some() || end.is_some();
     let consortium = consortium.or(before.map(|old| old.consortium)).ok_or_else(|| needs("--partner"))?;
     let (hub, link) = end.or(before.map(|old| (old.hub, old.link))).ok_or_else(|| needs("--partner-hub"))?;
-    // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
+    // Keep an existing link's type as bridge, even if the officers forgot to give its new hub the role `bridge`.
     let link =
         if before.is_some_and(|old| old.link == PartnerLinkKind::Bridge) { PartnerLinkKind::Bridge } else { link };
     let partner = Partner {
@@ -107,7 +107,7 @@ fn parse_ceiling(text: &str) -> Result<Tlp> {
     Tlp::ALL.into_iter().find(fits).ok_or_else(|| PkiError::bad_value(what, text))
 }
 
-/// The first second after this day.
+/// Parses a date, and returns the first second after that day.
 fn parse_last_day(text: &str) -> Result<UnixSeconds> {
     let bad = |_| PkiError::bad_value("last day of an agreement (YYYY-MM-DD)", text);
     clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(DAY))).map_err(bad)

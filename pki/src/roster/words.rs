@@ -55,7 +55,7 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
 pub(crate) fn validity_word(validity: RosterValidity) -> &'static str {
     match validity {
         RosterValidity::Current => "in force",
-        RosterValidity::Grace => "expired, in grace",
+        RosterValidity::Grace => "expired, in grace period",
         RosterValidity::Expired => "expired",
     }
 }

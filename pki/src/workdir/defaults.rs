@@ -52,7 +52,7 @@ impl Workdir {
         let text = |path: &Path| path.to_str().map(str::to_owned);
         match (command, option) {
             (_, "roster" | "consortium") if !has_consortium => None,
-            // The issuing service runs for months, so it follows the shared file.
+            // The issuing service runs for months, so it reads the exchange directory's roster, which others keep up to date.
             ("desk", "roster") | ("roster assemble", "out") => text(&self.shared_roster()),
             ("roster next", "out") => text(&self.exchange.join(format!("{}.body", self.role))),
             (_, "roster") => Some(ROSTER_FILE.to_owned()),

@@ -19,7 +19,7 @@ use crate::{clock, crl, files};
 pub(super) struct ExpiryReminder {
     pub(super) at: UnixSeconds,
     pub(super) what: String,
-    /// Who does what about it.
+    /// Who must act before the date, and how.
     pub(super) remedy: String,
     /// How many days in advance `status` warns.
     notice_days: u64,
@@ -39,7 +39,7 @@ impl ExpiryReminder {
     }
 }
 
-/// Earliest first.
+/// Returns all expiry reminders, earliest first.
 pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<ExpiryReminder>> {
     let mut all = Vec::new();
     let mut add = |at, notice_days, what: String, remedy: &str| {
@@ -55,13 +55,13 @@ pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<Expi
         if let [_, .., last] = hub.encryption_keys.as_slice() {
             add(last.active_from, 30, format!("supply of encryption keys of {domain}"), "the hub runs `cresset renew`");
         }
-        // Only the issuing CA has the register.
+        // Only the issuing CA's directory has a record of issued certificates.
         if let Some(at) = issuing::registered(Path::new("."), &hub.id)?.iter().map(not_after).max() {
             add(at, 30, format!("certificate of {domain}"), "the hub runs `cresset renew --certificate-only`");
         }
     }
     for associate in &roster.body().associates {
-        add(associate.vet_again, 30, format!("vetting of {}", associate.name), "it makes a new request");
+        add(associate.vet_again, 30, format!("vetting of {}", associate.name), "it must apply again");
     }
 
     // The exchange directory is untrusted, so use only certificates that chain to the roster's root.

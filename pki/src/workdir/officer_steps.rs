@@ -47,7 +47,7 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Offers the proposals of the folder for signing. If there is none, offers one that admits the approved requests.
+    /// Prompts the officer to sign a pending roster proposal. If there is none, drafts one that admits the approved requests.
     pub(super) fn sign(&mut self, pending: &mut PendingExchangeFiles) -> Result<()> {
         let role = self.holder.role()?;
         let roster = self.chain.effective();
@@ -100,7 +100,7 @@ impl OfficerSteps<'_> {
         let Ok(roster) = self.chain.settled() else { return Ok(None) };
         let mut body = roster::draft(self.chain, roster::LIFE_DAYS);
         let mut is_changed = false;
-        // One by one, so that a request which needs an exception does not hold up the others.
+        // Admit requests one by one, so that one which needs `--exception` does not block the others.
         for request in requests.iter().filter(|request| request.is_approved(&roster)) {
             let mut with = body.clone();
             request.admit(&roster, &mut with)?;
@@ -118,7 +118,7 @@ impl OfficerSteps<'_> {
         Ok(is_changed.then(|| PendingRosterProposal { digest, bytes, body, signatures: Default::default() }))
     }
 
-    /// Written after each signature: a later failure must not lose one that the signing journal has recorded.
+    /// Saves the officer's packet file. Called after each signature, so that a later failure cannot lose a journalled one.
     fn write_packet(&self, pending: &PendingExchangeFiles) -> Result<()> {
         let role = self.holder.role()?;
         let decisions = pending.requests.iter().flat_map(|request| &request.decisions);

@@ -29,7 +29,7 @@ const PROPOSALS_MAX: usize = 8;
 pub(super) struct PendingExchangeFiles {
     /// Requests of hubs and associates that are not in the roster.
     pub(super) requests: Vec<PendingJoinRequest>,
-    /// Bodies for the next version.
+    /// Proposals for the next roster version.
     pub(super) proposals: Vec<PendingRosterProposal>,
     /// Enrolment requests of hubs that are now active in the roster.
     pub(super) admitted: Vec<AdmittedHubRequest>,
@@ -52,7 +52,7 @@ pub(super) struct PendingRosterProposal {
     pub(super) bytes: Vec<u8>,
     pub(super) body: RosterBody,
     pub(super) digest: RosterDigest,
-    /// By role.
+    /// The signatures so far, keyed by officer role.
     pub(super) signatures: BTreeMap<String, RosterSignature>,
 }
 
@@ -187,7 +187,7 @@ impl PendingJoinRequest {
         approvals.map(|(body, _)| body.role.as_str()).collect()
     }
 
-    /// One rejection stops a request.
+    /// Returns an officer's rejection, if any. A single one blocks the request.
     pub(super) fn rejection(&self) -> Option<&ApprovalBody> {
         self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == ApprovalVerdict::Reject)
     }

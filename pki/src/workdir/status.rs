@@ -183,13 +183,13 @@ impl TaskOverview {
     }
 }
 
-/// Whether the register lacks a certificate issued to the hub since its request at `asked`.
+/// Whether no certificate has been issued to the hub since its request at time `asked`.
 pub(super) fn needs_certificate(hub: &HubId, asked: UnixSeconds) -> Result<bool> {
     let newest = issuing::registered(Path::new("."), hub)?.iter().map(not_after).max();
     Ok(newest.is_none_or(|ends| ends.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < asked.0.saturating_add(HUB_DAYS * DAY)))
 }
 
-/// `approved by officer-1; needs 1 of officer-2, officer-3`
+/// Formats progress towards a quorum, like `approved by officer-1; needs 1 of officer-2, officer-3`.
 fn tally(verb: &str, roles: &BTreeSet<&str>, roster: &VerifiedRoster) -> String {
     let names = if roles.is_empty() { "nobody".to_owned() } else { Vec::from_iter(roles.iter().copied()).join(", ") };
     match (roster.body().quorum as usize).saturating_sub(roles.len()) {

@@ -105,7 +105,7 @@ fn assemble(chain: &mut RosterChain, pending: &PendingExchangeFiles) -> Result<b
     super::remember(chain).map(|()| true)
 }
 
-/// Puts the remembered chain into the exchange folder if that has none, or an older one.
+/// Copies the saved roster chain to the exchange directory, if the one there is missing or older.
 fn share(workdir: &Workdir) -> Result<()> {
     let Some(chain) = workdir.chain()? else { return Ok(()) };
     let path = workdir.exchange.join(ROSTER_FILE);

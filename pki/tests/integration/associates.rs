@@ -49,7 +49,10 @@ fn an_auditor_joins_without_a_log_and_leaves() {
     let review = consortium.on_chain("review court.request --evidence mandate.pdf", 0);
     contains(&review, &["LOOK will be able to read", "opening backups of every hub", "ok   mandate"]);
     let judged = consortium.on_chain("inspect court.request", 0);
-    contains(&judged, &["may read        opening backups of every hub", "Verdict: name and key are new to version 1"]);
+    contains(
+        &judged,
+        &["may read        opening backups of every hub", "Verdict: name and key are not yet in roster version 1"],
+    );
 
     let approved = consortium.approve("court");
     let one = "roster next --request court.request --approval court.approval-1 -o x";

@@ -153,7 +153,10 @@ mod slow {
         consortium.on_chain("roster sign lost.body --officer officer-3/config.toml --yes -o lost.signature", 0);
         let refused =
             consortium.on_chain("roster sign next.body --rescue --officer officer-3/config.toml --yes -o x", 9);
-        contains(&refused, &["which is not the rescue", "hint: a rescue cannot use another version number"]);
+        contains(
+            &refused,
+            &["so cannot sign a different rescue roster", "hint: a rescue cannot use another version number"],
+        );
         fs::rename(consortium.path("officer-3/signing-journal.cbor"), consortium.path("journal.before-rescue"))
             .unwrap();
         for officer in [3, 4, 5] {
