@@ -17,7 +17,7 @@ pub(crate) const DIGEST_BYTES: usize = 32;
 
 const OF_CHUNK: u8 = 0;
 const OF_ROOT: u8 = 1;
-/// Replaces the last-chunk flag in the AAD of a partial chunk. Partial chunks never leave this hub.
+/// The AAD flag that marks a partly uploaded chunk, in place of the last-chunk flag. Such chunks never leave this hub.
 const FRAGMENT: u8 = 2;
 
 /// How content of a given size is divided into chunks.

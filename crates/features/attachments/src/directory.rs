@@ -23,12 +23,12 @@ use crate::file::{self, ContentFile};
 /// Extension of the file with the incomplete last chunk of an upload.
 const TAIL: &str = "tail";
 
-/// The state of a file, shown by its extension. If one UUID has two files, such as `.part` and `.copy`, the greater state counts.
+/// The state of a file, shown by its extension. If one UUID has two files, such as `.part` and `.copy`, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileStage {
     /// Being fetched.
     Partial,
-    /// Fetched; it can be fetched again.
+    /// A complete copy fetched from another hub. It may be evicted and fetched again.
     Copy,
     /// Being uploaded.
     Upload,
@@ -131,7 +131,7 @@ pub(crate) struct AttachmentDirectory {
     free_bytes_min: u64,
     /// Loaded on first use.
     index: Mutex<Option<FileIndex>>,
-    /// The last result of [`Self::room`].
+    /// The bytes reserved for uploaded and for fetched content, as last computed by [`Self::room`].
     room: Mutex<(u64, u64)>,
     deleter: GradualDeleter,
     /// The number of copies evicted since start-up.
@@ -269,7 +269,7 @@ impl AttachmentDirectory {
         })
     }
 
-    /// Records that a copy was read.
+    /// Marks a fetched copy as recently used, which delays its eviction.
     pub(crate) fn touch(&self, id: &ObjectUuid) {
         let mut index = self.index.lock();
         if let Some(item) =

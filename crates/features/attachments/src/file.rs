@@ -38,13 +38,11 @@ pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Syncs the parent directory, which makes the creation, renaming or deletion of `path` durable.
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Deletes a file, and returns whether it existed.
 pub(crate) fn remove(path: &Path) -> io::Result<bool> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -84,7 +82,7 @@ impl ContentFile {
         Ok(u64::from_be_bytes(word(&self.file, SYNCED_AT)?).min(self.layout.count().into()) as u32)
     }
 
-    /// Syncs the file, and then records that this many chunks are there.
+    /// Syncs the file, then records in its header that `chunks` chunks are durable.
     pub(crate) fn sync(&self, chunks: u32) -> io::Result<()> {
         self.file.sync_data()?;
         self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)

@@ -46,7 +46,7 @@ impl AttachmentServer {
     /// Checks that `hub` may fetch the file. Runs for every piece, so a withdrawal, suspension or emergency stop acts at once.
     fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), RequestRejection> {
         let AttachmentContext { log, publisher, .. } = &*self.context;
-        // Wait for the start-up check: a restored disk may contain withdrawn content and lack newer content.
+        // Serve nothing until the start-up rollback check passes: a restored disk may hold withdrawn content.
         if !log.writer.status().gate_open {
             return Err(RequestRejection::Busy);
         }

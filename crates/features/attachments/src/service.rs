@@ -222,10 +222,10 @@ impl HubFeature for AttachmentService {
 
 fn unavailable(availability: &ContentAvailability) -> ServiceError {
     match availability {
-        ContentAvailability::Withheld => {
-            ServiceError::usage("policy shows this attachment without the key to its content")
-                .hint("content cannot be redacted, so any rule that removes a field withholds it")
-        }
+        ContentAvailability::Withheld => ServiceError::usage(
+            "policy allows access to this attachment's description, but not to the key to its content",
+        )
+        .hint("content cannot be redacted, so any rule that removes a field withholds it"),
         ContentAvailability::Missing => {
             ServiceError::integrity("this hub is the origin of the attachment, and its file is missing")
                 .hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")

@@ -29,7 +29,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 const PERIODS_PER_SWEEP: usize = 10;
 /// How long this hub's content is kept without a manifest. After a restore, peers may still return the manifest.
 const ORPHAN_KEPT_S: u64 = 7 * 86_400;
-/// Older manifests are not prefetched, so that turning it on does not fetch a year's files.
+/// Maximum age of attachments to prefetch, so that enabling prefetching does not download the whole backlog.
 const PREFETCH_AGE_MAX_S: u64 = 7 * 86_400;
 
 pub(crate) struct AttachmentMaintenance {
@@ -114,7 +114,7 @@ impl AttachmentMaintenance {
         let standing = self.context.manifests.standing(id)?;
         match standing {
             ManifestStatus::Live | ManifestStatus::Unknown => {}
-            // Complete content stays as long as its manifest does.
+            // Cancel only an unfinished fetch. Complete content is kept until its manifest is destroyed.
             ManifestStatus::Withdrawn => {
                 if self.context.directory.find(id)?.is_some_and(|item| item.kind == FileStage::Partial) {
                     self.fetches.discard(id)?;

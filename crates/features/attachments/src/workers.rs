@@ -17,7 +17,7 @@ static POOL: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
     builder.start_handler(|_| lower_priority()).build().ok()
 });
 
-/// Work that runs whether or not anybody waits for it.
+/// A job on the worker pool. It runs to completion even if its result is never awaited.
 pub(crate) struct ChunkJob<T>(oneshot::Receiver<T>);
 
 impl<T: Send + 'static> ChunkJob<T> {

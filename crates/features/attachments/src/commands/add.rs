@@ -69,7 +69,7 @@ pub struct AddArguments {
     /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
     #[arg(long)]
     only: bool,
-    /// Priority of the manifest.
+    /// Priority with which the attachment is announced to other hubs.
     #[arg(long, value_enum, default_value = "normal")]
     lane: LaneArgument,
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
@@ -87,7 +87,7 @@ pub struct AddArguments {
     /// Show who could fetch the file, and store nothing.
     #[arg(long, conflicts_with_all = ["hold", "plan", "plan_out"])]
     dry_run: bool,
-    /// Store the file and save its plan, for `cresset attachment approve`. Nothing is sent.
+    /// Store the file and save its release plan, for `cresset attachment approve`. Nothing is sent.
     #[arg(long, value_name = "PLAN", conflicts_with = "plan")]
     plan_out: Option<PathBuf>,
     /// Send the file according to this approved plan. Repeat the options with which the plan was made.

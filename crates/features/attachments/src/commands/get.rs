@@ -94,7 +94,7 @@ fn fetch(
         if now.problem != told {
             told.clone_from(&now.problem);
             told.iter()
-                .for_each(|problem| bar.suspend(|| note(output, &format!("The fetch waits: {}", clean(problem)))));
+                .for_each(|problem| bar.suspend(|| note(output, &format!("The fetch is waiting: {}", clean(problem)))));
         }
         let left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(began.elapsed());
         if left.is_zero() {

@@ -30,7 +30,7 @@ pub const EXAMPLES: &[&str] = &[
 pub enum AttachmentCommand {
     /// Store a large file, and tell other hubs that they can fetch it. Repeat the command to resume it.
     Add(Box<add::AddArguments>),
-    /// Approve the plan of an attachment. You must be a different Unix user than the one who adds it.
+    /// Approve an attachment's release plan. You must be a different Unix user than the one who adds it.
     Approve(approve::ApproveArguments),
     /// List attachments, and whether their content is at this hub.
     List(AttachmentQuery),

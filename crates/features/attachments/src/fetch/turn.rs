@@ -24,7 +24,7 @@ const TURN: Duration = Duration::from_secs(30);
 pub(super) enum FetchInterruption {
     #[error(transparent)]
     Peer(#[from] RequestError),
-    #[error("a piece does not match the manifest")]
+    #[error("the fetched data does not match the manifest")]
     Mismatch(AttachmentPiece),
     #[error(transparent)]
     Disk(#[from] io::Error),

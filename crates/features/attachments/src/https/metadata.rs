@@ -11,7 +11,7 @@ const KEYS: &str = "filename, filetype, title, kind, label, to, group, only, abo
 /// Maximum number of characters of an unknown key that an error quotes.
 const QUOTED_CHARS_MAX: usize = 40;
 
-/// Builds an upload request, or an error message for the client. Accounts cannot override the hub's hold window.
+/// Builds an upload request, or an error message for the client. Accounts cannot override the hub's delay before sending.
 pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
     let mut pairs = metadata(header)?;
     let only = match pairs.remove("only").as_deref() {

@@ -132,7 +132,7 @@ fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message).with_header(RETRY_AFTER, HeaderValue::from(seconds)))
 }
 
-/// Builds the summary without the operator hint. Fetch problems reveal peer status, so constituents do not see them.
+/// Builds the summary without the operator hint. Fetch problems reveal peer status, so outside organisations do not see them.
 fn summary(attachments: &AttachmentService, reader: &Reader<'_>, attachment: Attachment) -> AttachmentSummary {
     let summary = attachments.summary(attachment);
     let problem = summary.problem.filter(|_| reader.principal().client.kind.is_own());

@@ -218,7 +218,7 @@ impl AttachmentRoutes {
     }
 }
 
-/// Requires the publish permission. Contributions are not accepted, because nobody can review gigabytes in a queue.
+/// Requires the publish permission. Accounts whose submissions need review cannot upload: nobody can review gigabytes.
 fn uploader(account: &Account) -> Result<Uploader, HttpError> {
     if !(account.publishes && account.kind.is_own()) {
         let message = "Only an account of the hub's own organisation with the right to publish may upload attachments.";

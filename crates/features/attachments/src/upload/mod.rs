@@ -137,7 +137,7 @@ impl UploadService {
         Ok(document(&manifest, key))
     }
 
-    /// Publishes the manifest of a complete upload, or puts it on hold. Idempotent until the upload expires.
+    /// Publishes the manifest of a complete upload, or queues it for delayed sending. Idempotent until the upload expires.
     ///
     /// If publishing is rejected, the upload is kept and can be finished later. After a restart during the upload, this rereads the
     /// whole file. The work continues if the caller is dropped.

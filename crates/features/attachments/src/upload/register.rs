@@ -1,6 +1,6 @@
 //! The database records of uploads. All calls block.
 //!
-//! An upload's key and description are stored as a queue document, whose data key is destroyed when the upload ends.
+//! An upload's key and description are stored encrypted under a key of their own, which is destroyed when the upload ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

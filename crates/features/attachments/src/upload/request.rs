@@ -67,7 +67,7 @@ pub struct UploadStatus {
     pub offset: u64,
     /// When the upload expires: about a day after its last append.
     pub expires: UnixSeconds,
-    /// Whether the manifest is published or on hold. Receiving all bytes is not enough.
+    /// Whether the manifest is published or queued for delayed sending. Receiving all bytes is not enough.
     pub is_finished: bool,
 }
 

@@ -129,7 +129,7 @@ impl UploadSession {
                 let (now, later) = rest.split_at(rest.len().min((chunk_end - offset) as usize));
                 buffer.extend_from_slice(now);
                 (offset, rest) = (offset + now.len() as u64, later);
-                // The last chunk waits for the end of the body, which may still be too long.
+                // Store the last chunk only after the body ends, because an oversized body must be rejected.
                 if offset == chunk_end && offset < layout.size() {
                     let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
                     pipeline.push(chunk).await?;

@@ -39,7 +39,7 @@ impl PartialChunkFile {
     pub(super) fn read(&self, cipher: &ChunkCipher) -> io::Result<Vec<u8>> {
         let (buffer, _) = self.decrypt(cipher)?;
         if buffer.len() - NONCE_BYTES != self.bytes {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the end of an upload is damaged"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the upload's last chunk is damaged"));
         }
         Ok(buffer)
     }
@@ -63,7 +63,7 @@ impl PartialChunkFile {
         Ok(())
     }
 
-    /// Resets the tail for the chunk at offset `start`. All earlier chunks must be synced.
+    /// Empties the file, to collect the chunk at offset `start`. All earlier chunks must be synced.
     pub(super) fn restart(&mut self, start: u64) -> io::Result<()> {
         (self.start, self.bytes, self.length) = (start, 0, 0);
         file::remove(&self.path).map(drop)
