@@ -22,7 +22,7 @@ enum ReplyAction {
     Answer(ObjectUuid, Vec<EncodedGroupElement>),
     Refuse(MatchRejectionReason),
     AskPerson,
-    /// The offer for the querying hub is still being built or revalidated.
+    /// Retry later: this hub's offer (its set of hashed values) is still being built or revalidated.
     Wait,
 }
 
@@ -63,7 +63,7 @@ impl MatchingService {
 
     /// Processes another hub's query. Returns `true` if it is finished, or `false` if it must be retried later.
     pub(crate) fn process_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
-        // The querying hub may have a newer roster than this hub.
+        // Retry later: the querying hub may take part according to a roster that this hub does not have yet.
         if !self.takes_part(&handle.origin) {
             return Ok(false);
         }

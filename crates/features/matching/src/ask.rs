@@ -37,7 +37,7 @@ impl MatchingService {
         let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
         let id = new_id();
         let seed = new_seed()?;
-        // Pad with the empty key: with a fresh blind, any input gives a random element.
+        // Pad the query with empty values: with a fresh blinding factor, they look as random as real ones.
         let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
         let elements = (0..size).map(|position| blinded(&Blind::of_seed(&seed, position), key(position))).collect();
         let outgoing = self.plan(id, MatchBody::Query { elements }, to.clone())?;
@@ -75,7 +75,7 @@ impl MatchingService {
         if names.is_empty() { Ok(others.clone()) } else { names.iter().map(named).collect() }
     }
 
-    /// Destroys a query's values, blinds and results.
+    /// Destroys a query's values, blinding factors and results.
     pub(crate) fn forget(&self, asked: &SentQuery) -> Result<(), ServiceError> {
         self.secrets.destroy(&[asked.question, asked.blinds])?;
         self.records.apply(vec![removed(asked)])

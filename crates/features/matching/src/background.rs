@@ -1,4 +1,4 @@
-//! Background tasks that keep the offer up to date, process incoming messages and destroy expired data.
+//! Background tasks that update this hub's offer (its set of hashed values), process messages and destroy expired data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ impl MatchingService {
         let mut commits = self.access.commits();
         let mut members = self.publisher.membership.changes();
         loop {
-            // Both senders live as long as this service.
+            // Neither channel can close, because this service owns both senders.
             tokio::select! {
                 _ = commits.changed() => {
                     if self.takes_part(&self.hub.id()) {

@@ -12,7 +12,7 @@ const PER_DAY: u64 = 2_048;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MatchingConfig {
-    /// The account whose visible matchable objects are offered. Defaults to the access of a system in the hub's own organisation.
+    /// Only matchable objects that this account may read are offered. The default is the access of the hub's own systems.
     pub account: Option<String>,
     /// Whether answers need manual approval.
     pub answer: ApprovalMode,

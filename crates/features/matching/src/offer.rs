@@ -18,9 +18,9 @@ use crate::service::{MatchableCandidates, MatchingService, new_id};
 use crate::sources::OfferTags;
 use crate::views::OwnOffer;
 
-/// How often the objects are compared with the offer.
+/// How often the offer is checked against the stored objects for changes.
 const SURVEY_EVERY_S: u64 = 300;
-/// A large offer with a withdrawn value is rebuilt at this age at the latest, so that the value stops matching within an hour.
+/// Maximum age at which a large offer is rebuilt after a withdrawal, so that the value stops matching within an hour.
 const CHANGE_PAUSE_S: u64 = 1_800;
 /// How long queries are answered without revalidating the offer. The three intervals add up to less than an hour.
 const UNTENDED_S_MAX: u64 = 900;
@@ -134,7 +134,7 @@ impl MatchingService {
         Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
     }
 
-    /// Builds and sends a new offer. Queries are answered with the old key while the tags are computed.
+    /// Builds and sends a new offer. Queries are answered with the old key while the new keyed hashes are computed.
     fn replace(
         &self,
         config: &MatchingConfig,
@@ -187,7 +187,7 @@ impl MatchingService {
     }
 }
 
-/// Pads the tags to a power of two with indistinguishable random tags, and sorts them.
+/// Pads the tags (keyed hashes of values) to a power of two with indistinguishable random tags, and sorts them.
 fn padded(mut tags: Vec<u64>) -> Result<Vec<u64>, ServiceError> {
     let size = tags.len().next_power_of_two().max(TAGS_MIN);
     while tags.len() < size {

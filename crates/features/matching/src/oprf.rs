@@ -54,7 +54,7 @@ impl Key {
         Self::derive(seed, Input { bytes: &[], length: [0; 2] })
     }
 
-    /// `Evaluate`.
+    /// Computes the output directly from an unblinded input (`Evaluate` in RFC 9497).
     pub fn evaluate(&self, input: Input<'_>) -> Output {
         input.output(input.point() * *self.0)
     }
@@ -72,17 +72,17 @@ impl Blind {
         scalar.filter(|scalar| *scalar != Scalar::ZERO).map(|scalar| Self(Zeroizing::new(scalar)))
     }
 
-    /// Derives the blind for one position of a query, so that only one random seed has to be stored.
+    /// Derives the blinding factor for one position of a query, so that only one random seed has to be stored.
     pub(crate) fn of_seed(seed: &[u8; 32], position: usize) -> Self {
         Self(derive(seed, Input { bytes: &(position as u64).to_be_bytes(), length: [0, 8] }))
     }
 
-    /// `Blind`.
+    /// Blinds an input, to hide it from the answering hub (`Blind` in RFC 9497).
     pub fn blind(&self, input: Input<'_>) -> EncodedGroupElement {
         (input.point() * *self.0).compress().to_bytes()
     }
 
-    /// `Finalize`; `None` if the element is invalid.
+    /// Unblinds the response and computes the output (`Finalize` in RFC 9497); `None` if the element is invalid.
     pub fn finalize(&self, input: Input<'_>, evaluated: &EncodedGroupElement) -> Option<Output> {
         Some(input.output(decode(evaluated)? * self.0.invert()))
     }

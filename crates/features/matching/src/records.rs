@@ -25,7 +25,7 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
     fn name(&self) -> String;
 }
 
-/// This hub's current offer, stored under the empty name.
+/// This hub's current offer (its published set of hashed values). There is only one, so its row name is empty.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct OfferRecord {
     pub(crate) id: String,
@@ -51,7 +51,7 @@ pub(crate) struct SentQuery {
     pub(crate) at: u64,
     pub(crate) by: String,
     pub(crate) size: usize,
-    /// The number of the secret that contains the [`QueryPlaintext`].
+    /// The id under which the secret store keeps the [`QueryPlaintext`].
     pub(crate) question: u64,
     pub(crate) blinds: u64,
     pub(crate) holders: Vec<(String, HolderOutcome)>,
@@ -77,7 +77,7 @@ pub(crate) enum HolderOutcome {
         offer_at: u64,
         matches: Vec<usize>,
     },
-    /// Contains the name of the cause.
+    /// The queried hub refused, for the named reason.
     Refused(String),
     Invalid,
 }
@@ -114,7 +114,7 @@ pub(crate) enum QueryDecision {
     Approved,
     /// The query is counted in a [`QuotaUsage`] and may be answered.
     Charged,
-    /// Contains the name of the cause.
+    /// This hub refuses the query, for the named reason.
     Refused(String),
 }
 

@@ -1,4 +1,4 @@
-//! Stores keys, blinds and queried values. Each has its own data key, so destroying it also makes its backups unreadable.
+//! Stores keys, blinding factors and queried values, each under its own key. Destroying that key makes backups unreadable too.
 
 use cresset_crypto::random_secret;
 use cresset_gateway::storage::{DocumentQueue, GatewayStorage};
@@ -43,7 +43,7 @@ impl MatchSecretStore {
         self.destroy_where(|_, until| until <= now)
     }
 
-    /// Considers only this dataset's entries, because other gateways share the number sequence.
+    /// Destroys the secrets that `is_due` selects. Skips other features' entries, which share the id sequence.
     fn destroy_where(&self, is_due: impl Fn(u64, u64) -> bool) -> Result<(), ServiceError> {
         let until = |entry: &[u8]| entry.try_into().map_or(0, u64::from_be_bytes);
         let due = self.0.entries()?.into_iter().filter(|(number, entry)| is_due(number.0, until(entry)));

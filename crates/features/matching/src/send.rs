@@ -1,4 +1,4 @@
-//! Plans and releases one object to named hubs.
+//! Evaluates the release policy for one object, and sends it to the named hubs.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(crate) struct OutgoingMatchObject {
 }
 
 impl MatchingService {
-    /// Plans a message without running the content detectors. It has no text, and its random digits could cause false positives.
+    /// Evaluates policy for a message without scanning its content: it has no text, and random digits cause false positives.
     pub(crate) fn plan(
         &self,
         id: ObjectUuid,
@@ -31,11 +31,11 @@ impl MatchingService {
         drop(document);
         let order = order(MATCH_MEDIA_TYPE, to);
         let planned = plan_as_marked(&self.publisher, parsed, &order)?.pop();
-        let planned = planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?;
+        let planned = planned.ok_or_else(|| ServiceError::internal("no release plan for the message"))?;
         Ok(OutgoingMatchObject { planned, order })
     }
 
-    /// Plans an ordinary document, including the usual content checks.
+    /// Evaluates policy for an ordinary document, including the usual content checks.
     pub(crate) fn plan_document(
         &self,
         media_type: &str,

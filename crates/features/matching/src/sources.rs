@@ -26,7 +26,7 @@ use crate::values::{offered_key, tag};
 /// Overlap between scans, because an object is timestamped before it is committed.
 const SCAN_OVERLAP_S: u64 = 3_600;
 
-/// A matchable object that the offer's account sees.
+/// An object that is marked for private matching, and that the configured account may read.
 pub(crate) struct OfferSource {
     pub(crate) handle: ObjectHandle,
     /// Changes with the object's version, with its access grant, and when an embargo ends.
@@ -105,7 +105,7 @@ impl MatchingService {
         sha256(&Vec::from_iter(rules.iter().map(Vec::as_slice).chain(earlier.map(|source| source.digest.as_slice()))))
     }
 
-    /// Evaluates up to `limit` distinct values, holding one object in memory at a time.
+    /// Computes the keyed hashes (tags) of up to `limit` distinct values, holding one object in memory at a time.
     pub(crate) fn tags(
         &self,
         (reader, sources): (&Reader<'_>, &[OfferSource]),
@@ -126,7 +126,7 @@ impl MatchingService {
                 continue;
             }
             let schema = self.access.formats().schema(&view.share().media_type);
-            // The container's restrictions apply to every unit, whatever the parser reported.
+            // An object's top-level restrictions apply to each of its parts, whatever the parser reported.
             let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
             let is_container_free = container.is_some_and(|unit| is_free(&unit.marking));
             for unit in view.units().iter() {
@@ -142,7 +142,7 @@ impl MatchingService {
                     return Err(ServiceError::not_yet("the hub is stopping"));
                 }
                 for value in of_unit_in(schema, &unit).into_iter().filter_map(offered_key) {
-                    // Deduplicate first: a digest is 100 times cheaper than a tag, and many URLs share a host.
+                    // Deduplicate first: SHA-256 is 100 times cheaper than an OPRF evaluation, and many URLs share a host.
                     if !seen.insert(sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default()) {
                         continue;
                     }
@@ -157,7 +157,7 @@ impl MatchingService {
     }
 }
 
-/// Restrictions that apply regardless of policy.
+/// Whether the marking allows a value to be offered for matching. These restrictions apply regardless of policy.
 fn may_offer(marking: &Marking, now: u64) -> bool {
     marking.tlp != Tlp::Red
         && marking.pap != Pap::Red

@@ -110,7 +110,7 @@ pub(crate) fn blinded(blind: &Blind, key: &str) -> EncodedGroupElement {
     with_input(key, |input| blind.blind(input))
 }
 
-/// Unblinds an answer to get the value's tag. Returns `None` if the element is invalid.
+/// Unblinds an answer to get the value's keyed hash (tag). Returns `None` if the element is invalid.
 pub(crate) fn answered_tag(blind: &Blind, key: &str, evaluated: &EncodedGroupElement) -> Option<u64> {
     with_input(key, |input| blind.finalize(input, evaluated)).as_ref().map(tag_of)
 }

@@ -157,7 +157,7 @@ pub struct MatchingOverview {
     pub revealed: Vec<IncomingReveal>,
 }
 
-/// This hub's offer.
+/// This hub's offer: the keyed hashes of its matchable values, which it sends to other hubs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OwnOffer {
     /// The offer's UUID.
@@ -168,7 +168,7 @@ pub struct OwnOffer {
     pub values: usize,
     /// The number of indicators excluded by their markings, not counting those that policy hides from the account.
     pub held_back: usize,
-    /// Whether older values did not fit.
+    /// Whether older values were left out because the offer reached its size limit.
     pub is_cut: bool,
     /// The hubs that received the offer.
     pub recipients: Vec<HubName>,
@@ -188,7 +188,7 @@ pub struct PeerOffer {
 pub struct OfferMetadata {
     /// When it was made.
     pub at: u64,
-    /// The number of tags, including padding.
+    /// The number of hashed values, including padding.
     pub size: usize,
     /// The hub's default daily quota.
     pub per_day: u64,

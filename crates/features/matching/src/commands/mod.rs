@@ -71,7 +71,7 @@ pub enum MatchCommand {
         /// The id of the query.
         id: String,
     },
-    /// Replace this hub's key and offer now.
+    /// Replace this hub's matching key, and resend its offer (its hashed values) now.
     Refresh,
 }
 

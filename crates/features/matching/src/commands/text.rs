@@ -10,7 +10,7 @@ use crate::views::{
     Verdict,
 };
 
-/// Above this many values, only the matches are listed, and values of kind `text`, which may be mistyped indicators.
+/// For a query with more values than this, list only the matches and the `text` values, which may be mistyped indicators.
 const VALUES_LISTED_MAX: usize = 32;
 /// The kind of a value that is not an address, name, URL or hash.
 const PLAIN_TEXT: &str = "text";
