@@ -38,7 +38,7 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
             Err(error) => return Err(error.into()),
         }
     }
-    // The case of a received object was already removed when the object was hidden.
+    // The review case of a received object was already removed when the object was hidden.
     let is_over = |case: &ReviewQueueCase| matches!(case, ReviewQueueCase::Own(_)) && covers_own(&case.object());
     let cases = review::cases(&publisher.review)?.into_iter().filter(|(_, case)| is_over(case));
     let cases: Vec<_> = cases.map(|(number, _)| number).collect();

@@ -63,7 +63,7 @@ impl HubConfig {
         self.data_dir.join("db")
     }
 
-    /// The directory of the fence, which records each checkpoint before it is signed.
+    /// The directory of the anti-rollback fence, which records each checkpoint before it is signed.
     pub fn fence_dir(&self) -> PathBuf {
         self.log.fence_dir.clone().unwrap_or_else(|| self.data_dir.join("fence"))
     }
@@ -98,7 +98,7 @@ pub struct LogConfig {
     pub sign_wait_s: u64,
     /// How long a restarted node waits for a peer before it signs, in seconds.
     pub gate_wait_s: u64,
-    /// The fence directory. It should be on another file system than the database, and must not be in its backups.
+    /// The anti-rollback fence directory. It should be on another file system than the database, and must not be in its backups.
     pub fence_dir: Option<PathBuf>,
 }
 
@@ -251,7 +251,7 @@ impl TryFrom<String> for RetentionPeriod {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReviewConfig {
-    /// Seconds after which a case is overdue.
+    /// Seconds after which a review case is overdue.
     #[serde(deserialize_with = "duration::deserialize")]
     pub due: u64,
     /// Objects of other hubs with more units are held for review.

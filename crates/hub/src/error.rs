@@ -73,7 +73,7 @@ impl ServiceError {
 
     /// The log writer's queue is full.
     pub fn busy() -> Self {
-        Self::not_yet("too much is waiting to be signed").hint("try again in a second")
+        Self::not_yet("too many log entries are waiting to be signed").hint("try again in a second")
     }
 
     /// The request may succeed later.

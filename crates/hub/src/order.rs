@@ -37,13 +37,13 @@ pub struct PublishParameters {
     /// Whether the objects' values may be offered for private matching. They are then stored even if no other hub gets them.
     #[cbor(n(6), skip_if = "Not::not")]
     pub matchable: bool,
-    /// How the operator's options changed the document. Stored with each decision table instead of here.
+    /// How the operator's options changed the document. Stored with each release decision table instead of here.
     #[cbor(skip)]
     pub amendments: EventAmendments,
 }
 
 impl PublishParameters {
-    /// Reconstructs the options from a decision table.
+    /// Reconstructs the options from a release decision table.
     pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let asked = &table.situation;
         let addressing =
@@ -89,13 +89,13 @@ pub struct EventAmendment {
     pub matchable: bool,
 }
 
-/// Whether the whole object that a decision table is about may be offered for private matching.
+/// Whether the whole object that a release decision table is about may be offered for private matching.
 pub(crate) fn is_matchable(table: &ReleaseAudit) -> bool {
     let container = table.container_class().and_then(|class| table.classes.get(class as usize));
     container.is_some_and(|class| class.purposes.contains(MATCHABLE_PURPOSE))
 }
 
-/// The destroy-by time of the whole object that a decision table is about.
+/// The destroy-by time of the whole object that a release decision table is about.
 pub(crate) fn destroy_by_of(table: &ReleaseAudit) -> Option<UnixSeconds> {
     table.classes.get(table.container_class()? as usize)?.destroy_by
 }

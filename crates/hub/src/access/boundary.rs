@@ -50,8 +50,8 @@ impl TransferBoundary {
         self.is_air_gap() && client.kind.is_own()
     }
 
-    /// Whether units that policy permits under these obligations may be transferred. Their marking is sent too, so the receiver
-    /// enforces PAP, retention, licences and the separation of exercise data.
+    /// Whether object parts that policy permits under these redaction obligations may be transferred. Their marking is sent too, so
+    /// the receiver enforces PAP, retention, licences and the separation of exercise data.
     pub(super) fn passes(
         self,
         class: &MarkingClass,

@@ -23,7 +23,7 @@ const CLASS_BYTES: usize = 384;
 const ITEM_BYTES: usize = 96;
 const MEMOS_MAX: usize = 16;
 
-/// For each marking class of an object, the obligations under which it is shown; `None` if it is hidden.
+/// For each distinct marking in an object, the redaction obligations under which its parts are shown; `None` if they are hidden.
 pub(super) type ClassVerdicts = Vec<Option<BTreeSet<Obligation>>>;
 
 /// Identifies the visible part of an object: the policy verdict, and the digest of the asset filter's result.
@@ -76,7 +76,7 @@ impl ProfileCache {
         self.0.invalidate(&(*object, true));
     }
 
-    /// Also frees what was removed or evicted.
+    /// Whether the cache is empty, after freeing the entries that were removed or evicted.
     pub(super) fn is_empty(&self) -> bool {
         self.0.run_pending_tasks();
         self.0.entry_count() == 0

@@ -36,7 +36,7 @@ pub struct ReadCheckpoint {
 }
 
 impl ReadCheckpoint {
-    /// Whether both were taken under the same policy, roster and account, with the same logs forked and objects damaged.
+    /// Whether both checkpoints were taken under the same policy, roster and account, and the same forked logs and damaged objects.
     pub fn has_basis_of(&self, other: &Self) -> bool {
         self.basis == other.basis
     }
@@ -95,7 +95,7 @@ impl Reader<'_> {
         let expires = self.decider.expires.clone();
         let taken = log.now();
         let engine = &self.decider.engine;
-        // Rules that depend on the clock or on anchoring can change their decision at any moment.
+        // Rules that depend on the clock, or on whether other hubs have witnessed a log entry, can change their result at any time.
         let age = if engine.reads_clock() || engine.reads_anchoring() { 0 } else { CHECKPOINT_AGE_MAX_S };
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();

@@ -39,7 +39,7 @@ pub enum Visibility {
     Unreadable,
 }
 
-/// Policy's permission to see a version of an object: which units, and under which obligations.
+/// Policy's permission to see an object version: which of its parts (units), and with which redactions.
 #[derive(Clone)]
 pub struct ReadGrant {
     pub(super) profile: Arc<ObjectProfile>,
@@ -122,7 +122,7 @@ impl ReadGrant {
         digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
 
-    /// The attributes of an unredacted view that are visible together with their observation times.
+    /// The attributes for which the principal may see both the attribute and its observation times.
     pub(super) fn timed_attributes(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
         let is_timed: Vec<bool> =
@@ -158,7 +158,7 @@ impl ReadGrant {
         self.profile.add_memo((self.verdict.clone(), self.narrowing_digest()), memo);
     }
 
-    /// Whether asset filtering can affect the result. Victim notifications always qualify, although their units are not marked so.
+    /// Whether the visible parts may identify victims, and so need asset filtering. Always true for a victim notification.
     pub(super) fn may_show_victims(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
         self.profile.kind == ObjectKind::VictimNotification
@@ -186,7 +186,7 @@ impl ReadGrant {
         Some(Self { narrowing: Some(Arc::new(narrowing)), ..self })
     }
 
-    /// Drops hidden units and applies the obligations to the rest.
+    /// Drops the hidden units and applies policy's redaction obligations to the rest.
     pub(super) fn redact(&self, view: VerifiedView, schema: &dyn Schema) -> Option<VerifiedView> {
         if self.shows_all() {
             return Some(view);
@@ -261,14 +261,14 @@ impl AccessDecider<'_> {
         let verdict: ClassVerdicts = profile.summary.classes.iter().map(decide).collect();
         verdict.get(profile.summary.container)?.as_ref()?;
         let mut grant = ReadGrant { profile, verdict, narrowing: None };
-        // The container names the origin, so one anonymous unit makes the whole object anonymous.
+        // The top-level unit names the origin, so if any unit must be anonymous, the whole object is served anonymously.
         if grant.is_anonymous() {
             grant.verdict.iter_mut().flatten().for_each(|all| all.extend([Obligation::StripAttribution]));
         }
         Some(grant)
     }
 
-    /// The obligations under which another hub's sighting is shown; `None` if it is hidden.
+    /// The redaction obligations under which another hub's sighting is shown; `None` if it is hidden.
     pub(crate) fn sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> Option<BTreeSet<Obligation>> {
         let class = MarkingClass::from(marking);
         let obligations = self.decide(&class, self.output.surface(), &self.situation(hub, stored)?)?;
@@ -286,7 +286,7 @@ impl AccessDecider<'_> {
         obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
     }
 
-    /// The anchoring level of an object's leaf, if a rule asks for it.
+    /// How widely other hubs have witnessed the object's log entry. Computed only if a policy rule needs it.
     fn anchoring(&self, handle: &ObjectHandle) -> Option<Anchoring> {
         if !self.engine.reads_anchoring() || handle.is_draft() {
             return None;
@@ -365,12 +365,12 @@ impl AccessDecider<'_> {
     }
 }
 
-/// Whether the obligations preserve observation times, without which a sighting is useless.
+/// Whether the redaction obligations preserve observation times, without which a sighting is useless.
 fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
     !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal(class) && one.forms().is_some()))
 }
 
-/// Whether units of this class may identify somebody other than an attacker, such as a victim.
+/// Whether units of this marking class may identify somebody other than an attacker, such as a victim.
 fn is_personal(class: &MarkingClass) -> bool {
     class.identifier_role > IdentifierRole::Attacker
 }

@@ -21,7 +21,7 @@ pub struct ObjectHandle {
     pub units: u64,
     /// Whether its owner withdrew it.
     pub is_withdrawn: bool,
-    /// `None` for a draft.
+    /// The stored record; `None` for a draft.
     pub(super) record: Option<Arc<ObjectRecord>>,
 }
 

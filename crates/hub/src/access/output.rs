@@ -76,7 +76,7 @@ impl OutputTarget {
         matches!(self.destination, OutputDestination::Assistant)
     }
 
-    /// Whether the output may include units of this class at `now`.
+    /// Whether the output may include units of this marking class at `now`.
     pub(super) fn admits(self, class: &MarkingClass, now: UnixSeconds) -> bool {
         let keeps_embargo = self.marks == CarriedMarkings::All || class.not_before.is_none_or(|end| end <= now);
         // An empty group set is as strict as TLP:AMBER+STRICT, whatever the label. It covers unlabelled data that a MISP server

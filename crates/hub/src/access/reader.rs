@@ -29,7 +29,7 @@ pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=Object
 /// Tells a scan to continue or stop.
 pub type ScanStep = Result<ControlFlow<()>, StoreError>;
 
-/// What a principal may see of an object, with all obligations applied. Only a [`Reader`] makes one.
+/// What a principal may see of an object, with all redaction obligations applied. Only a [`Reader`] makes one.
 pub struct AuthorisedView {
     handle: ObjectHandle,
     grant: ReadGrant,

@@ -37,7 +37,7 @@ pub struct AccessService {
     permits: Arc<Semaphore>,
 }
 
-/// The anchoring status of an object's leaf. It lists no countries, because the one missing country would reveal the origin.
+/// How widely other hubs have witnessed an object's log entry. It lists no countries: the one missing would reveal the origin.
 #[derive(Clone, Copy, Debug)]
 pub struct AnchoringSummary {
     /// The level.
@@ -95,7 +95,7 @@ impl AccessService {
         self.log.store.objects.objects_from(from).map(|record| Ok(record?.object.uuid))
     }
 
-    /// How firmly an object is anchored.
+    /// How widely other hubs have witnessed (anchored) the object's log entry.
     pub fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         let ObjectRef { log, index, .. } = &handle.object;
         let log = LogConfirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
@@ -129,7 +129,6 @@ impl AccessService {
             match tokio::task::block_in_place(|| self.evict_page(&mut after)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
-                    // Cannot fail: the catalog owns the sender and lives as long as this service.
                     let _ = changes.changed().await;
                     tokio::time::sleep(EVICTION_PAUSE).await;
                 }

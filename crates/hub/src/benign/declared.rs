@@ -1,4 +1,4 @@
-//! Selects the declared sites to keep out of block lists: those of active hubs, unless an operator has refused them.
+//! Selects which sites that other hubs have declared benign stay out of block lists: those of active hubs, unless refused here.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ impl BenignValueService {
             stored.entries.retain(|entry| entry.kind != BenignEntryKind::Refused || !keys.remove(&entry.value));
             let Some(missing) = keys.first() else { return Ok(()) };
             let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
-            Err(ServiceError::not_found_text(format!("there is no refusal of {what}"))
+            Err(ServiceError::not_found_text(format!("no operator has refused {what}"))
                 .hint("`cresset sites list` shows the refusals; name the sites as it does"))
         })
     }

@@ -23,7 +23,7 @@ pub enum BenignEntryKind {
     Refused,
 }
 
-/// An entry that an operator has added to the guard.
+/// An entry that an operator has added to the benign-value guard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BenignEntry {
     /// The effect of the entry.

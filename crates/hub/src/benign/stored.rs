@@ -79,7 +79,7 @@ impl StoredBenignEntries {
         let mut by_key = BTreeMap::new();
         by_key.extend(all);
         if by_key.len() > ENTRIES_MAX {
-            return Err(ServiceError::usage(format!("the guard takes at most {ENTRIES_MAX} entries"))
+            return Err(ServiceError::usage(format!("the benign-value list takes at most {ENTRIES_MAX} entries"))
                 .hint("write the values as a MISP warning list, and use `cresset benign import`"));
         }
         self.entries = by_key.into_values().collect();

@@ -57,7 +57,6 @@ impl Catalog {
             let mut additions: Vec<(ObjectRecord, CatalogEntry)> = Vec::new();
             for record in records {
                 additions.extend(block_in_place(|| self.words_of(&record))?.map(|entry| (record, entry)));
-                // Yield so that shutdown can cancel the task.
                 yield_now().await;
             }
             block_in_place(|| {

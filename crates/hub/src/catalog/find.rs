@@ -53,7 +53,7 @@ pub struct TermMatcher<'t> {
     by_topic: HashMap<&'t str, Vec<usize>>,
     phrases: Vec<(usize, &'t Phrase)>,
     others: Vec<(usize, &'t SearchTerm)>,
-    /// Reading the observables of a unit is most of the work.
+    /// Whether any term needs a unit's observables, which are expensive to extract.
     needs_observables: bool,
 }
 

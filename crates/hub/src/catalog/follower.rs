@@ -89,7 +89,6 @@ impl Follower {
             match tokio::task::block_in_place(|| self.advance(&handle)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
-                    // Cannot fail: the catalog owns the sender and lives as long as this follower.
                     let _ = changed.changed().await;
                     tokio::time::sleep(GATHER_PAUSE).await;
                 }

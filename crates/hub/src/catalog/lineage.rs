@@ -73,7 +73,7 @@ impl Catalog {
         }
         let opening = self.store.logs.opening(&object.log, object.index)?;
         let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
-        // The parent of an imported object is the object itself, at its origin.
+        // An imported object's parent is only its own entry in the partner's log, which does not count as an input.
         let parents = share.filter(|share| share.origin_proof.is_none()).and_then(|share| share.parents);
         let mut inputs = BTreeSet::new();
         for parent in parents.into_iter().flatten() {
@@ -150,12 +150,12 @@ pub(crate) fn withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (
     (format!("{WITHDRAWN}{}", source.name()), Some(codec::encode(&WithdrawCode(class))))
 }
 
-/// The class in which derived objects are withdrawn, if the owner of a source has withdrawn it.
+/// If a source's owner has withdrawn it, the reason with which the objects derived from it must be withdrawn.
 pub(crate) fn withdrawal_of(store: &Store, source: &LineageSource) -> Result<Option<WithdrawReason>, StoreError> {
     Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
 }
 
-/// Records the members of an audience from the share of its key grant.
+/// Records which hubs share an audience's encryption key, as listed in the log entry that grants the key.
 pub(crate) fn note_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
     let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
     store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))

@@ -52,7 +52,7 @@ pub(crate) enum OriginVerificationError {
     NoRoster,
     #[error("the importing hub has published invalid partner rosters")]
     Rosters,
-    #[error("the object's only parent must be its origin's leaf")]
+    #[error("an imported object's only parent must be its leaf in the origin hub's log")]
     Parents,
     #[error(transparent)]
     Barred(TransferDenial),
@@ -174,7 +174,7 @@ impl Catalog {
         Ok(country.or(Country::parse(UNKNOWN_COUNTRY).ok()))
     }
 
-    /// The partner and the origin that a share proves; `None` if it claims none.
+    /// Verifies the origin proof in an object's publication metadata, and returns partner and origin; `None` without a proof.
     pub(crate) fn verify_origin(
         &self,
         roster: &VerifiedRoster,

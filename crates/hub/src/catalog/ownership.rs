@@ -37,7 +37,7 @@ pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Admitted && record.header.is_none()
 }
 
-/// The decision table of a local copy, stored at its RELEASE leaf. `None` if that record is lost or erased.
+/// The record of which hub got which parts of a local object, from its RELEASE log entry. `None` if it is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
     let audit = catalog.store.logs.audit_part(&record.object.log, record.object.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))

@@ -14,7 +14,7 @@ use cresset_provenance::{Store, StoreError};
 use super::lineage;
 
 const ENTRIES_PER_READ: u64 = 1_024;
-/// A RELEASE is followed by at most one view and one grant for each hub.
+/// Maximum log entries after a RELEASE entry that belong to it: one redacted view and one key grant per hub.
 const RELEASE_LEAVES_MAX: u64 = 2 * HUBS_MAX as u64;
 
 /// Points a copy that was fetched back from a peer at its RELEASE log entry. `None` if that entry's private part is still lost.

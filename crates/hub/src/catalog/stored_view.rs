@@ -1,4 +1,4 @@
-//! The stored form of a view: the share that it verifies against, then the payload. Large views are streamed.
+//! The stored form of a view (the parts of an object that a hub has): publication metadata (the share), then the streamed payload.
 
 use std::io::{self, BufRead, Cursor, Read, Write};
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ use crate::error::ServiceError;
 
 const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
-/// The share and three CBOR heads, which precede the payload.
+/// Maximum bytes before the payload: the publication metadata and three CBOR headers.
 const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
 /// Views up to this size, some 30 attributes, are [`VerificationRecord::Small`] and are opened in batches.
 pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
@@ -98,7 +98,7 @@ pub(crate) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read),
     Ok((share, rest.chain(stored).take(length)))
 }
 
-/// The share, where the payload begins, and its length.
+/// Parses the start of a stored view into its publication metadata, the payload's offset and the payload's length.
 fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
     let mut decoder = Decoder::new(front);
     let is_map = decoder.map().ok()? == Some(2) && decoder.u8().ok()? == SHARE;
@@ -112,7 +112,7 @@ fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
 #[derive(Debug, Error)]
 pub enum StoredViewError {
     /// The bytes are not a share followed by a payload.
-    #[error("malformed stored object: expected a share and a payload")]
+    #[error("malformed stored object: expected publication metadata and a payload")]
     Shape,
     /// The share is not a PUBLISH share.
     #[error(transparent)]

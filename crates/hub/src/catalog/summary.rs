@@ -20,7 +20,7 @@ const TAGS_MAX: usize = 256;
 /// Longer tags and sources are omitted from the summary.
 const NAME_BYTES_MAX: usize = 1_024;
 
-/// Follows the summary of a [`VerificationRecord::Small`] view.
+/// Marker byte appended to a stored summary to encode [`VerificationRecord::Small`].
 const VERIFIED_SMALL: [u8; 1] = [1];
 
 /// Records in a summary that its view was verified before it was stored.
@@ -35,16 +35,16 @@ pub(super) enum VerificationRecord {
 /// The marking classes of an object's units.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnitClassification {
-    /// The distinct classes, in order of first use.
+    /// The distinct marking classes, in order of first use.
     pub classes: Vec<MarkingClass>,
-    /// Index of the container's class. Whoever may not see the container sees nothing.
+    /// Index into `classes` for the top-level unit. A reader who may not see that unit sees nothing of the object.
     pub container: usize,
     /// Index of each unit's class.
     pub by_unit: Vec<usize>,
 }
 
 impl UnitClassification {
-    /// Classifies every unit. `None` for a view without its container.
+    /// Classifies every unit. `None` for a view without its top-level unit.
     pub fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
         Self::visiting(units, schema, |_, _| {})
     }
@@ -58,7 +58,7 @@ impl UnitClassification {
         let mut classes = Vec::new();
         let mut by_unit = Vec::with_capacity(units.len());
         for unit in units.iter() {
-            // A unit's marking is at least as strict as its container's, regardless of the parser's output.
+            // A unit is marked at least as strictly as the object's top-level unit, regardless of the parser's output.
             let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&outer), &victims);
             let number = *numbers.entry(class).or_insert_with_key(|class| {
                 classes.push(class.clone());
@@ -79,7 +79,7 @@ pub struct CatalogSummary {
     /// Shortened, and without control characters.
     #[cbor(skip)]
     pub title: String,
-    /// Index of the title's class.
+    /// Index into `classes` of the title's marking.
     #[n(0)]
     pub title_class: usize,
     /// Identifier of the organisation that created it.
@@ -114,7 +114,7 @@ pub struct SummaryTag {
     /// Its text.
     #[n(0)]
     pub name: String,
-    /// Index of its class.
+    /// Index of the tag's marking in [`CatalogSummary::classes`].
     #[n(1)]
     pub class: usize,
     /// Whether it is on the object as a whole.

@@ -34,7 +34,7 @@ pub enum SearchTerm {
     Exact(String),
     /// A tag on the object or on anything in it.
     Tag(String),
-    /// The type name of a unit other than the container or a tag.
+    /// The type name of a unit other than the top-level unit or a tag.
     Type(String),
     /// The UUID of the object or of a unit.
     Element(ObjectUuid),

@@ -16,7 +16,7 @@ use minicbor::{Decode, Encode};
 use super::ownership::release_table;
 use super::{Catalog, recovered};
 
-/// A released view, identified by the leaf that WITHDRAW and ERASE entries refer to.
+/// A per-recipient view of a released object, identified by the log leaf that WITHDRAW and ERASE entries refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct ReleasedView {
@@ -38,7 +38,7 @@ pub(crate) struct ReleasedView {
     pub(crate) is_release_lost: bool,
 }
 
-/// Orders a local copy's units as in its decision table, with the container first. An imported view may have it elsewhere.
+/// Orders a local copy's units as in its decision table, with the top-level unit first. An imported view may have it elsewhere.
 pub(crate) fn in_planned_order(units: &Units) -> Units {
     let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
     if container == 0 {
@@ -78,7 +78,7 @@ impl Catalog {
             let hubs = recovered::audience(&self.store, &record.object)?.into_iter().filter(|hub| *hub != self.me);
             return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, hubs.collect())]);
         }
-        // The views follow the RELEASE leaf, sorted by recipients. A key grant may precede each.
+        // In the log, the per-recipient views follow the RELEASE entry, sorted by recipients. A key grant may precede each.
         let table = release_table(self, record)?;
         let mut recipients: Vec<_> =
             table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();

@@ -69,7 +69,7 @@ fn levels(word: &str) -> [(&[u8], usize); 4] {
 pub(super) struct WordCollector<'a> {
     hasher: IndexHasher<'a>,
     schema: &'a dyn Schema,
-    /// Nearly all words are short enough to need no allocation.
+    /// The words already indexed. `SmolStr` stores nearly all of them without allocating.
     words: HashSet<SmolStr>,
     topics: HashSet<Topic>,
     sectors: Sectors,

@@ -35,7 +35,7 @@ pub enum PersonalDataHandling {
 pub enum RestoreBehaviour {
     /// They are derived again, or their loss needs no action.
     Rebuilt,
-    /// Restrictive changes are replayed from the fence directory or from the log.
+    /// Restrictive changes are replayed from the anti-rollback fence directory or from the log.
     Replayed,
     /// They are lost. `cresset restore` prints this consequence.
     RolledBack(&'static str),

@@ -85,7 +85,7 @@ impl ImportService {
                 Err(error) => drop(outcomes.insert(one.place, ImportOutcome::from(error))),
             }
         }
-        // As with peers, the origin is responsible for what it publishes after its own withdrawals.
+        // If the partner withdrew content and now resends it, that is its decision, so the suppression list does not block it.
         imported::screen(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
         self.prepare_store(&plans, &mut planned)?;
         for (one, outcome) in planned.iter().zip(publish::execute(publisher, plans, &order)) {
@@ -151,7 +151,7 @@ impl ImportService {
             // This version was accepted before, and stays even if the current roster or policy would reject it.
             Err(_) if is_repeat => return Ok(ImportDecision::Done(ImportOutcome::Unchanged)),
             Err(ImportRejection::Forbidden(cause)) if own.iter().any(is_live) => {
-                self.withdraw_too_wide(name, "what the partner has sent of it since may not be imported")?;
+                self.withdraw_too_wide(name, "the partner's later update of it may not be imported")?;
                 return Ok(ImportDecision::Done(ImportOutcome::Refused(cause)));
             }
             Err(ImportRejection::Forbidden(cause) | ImportRejection::Unusable(cause)) => {
@@ -167,7 +167,7 @@ impl ImportService {
                 if is_repeat {
                     return Ok(ImportDecision::Done(ImportOutcome::Unchanged));
                 }
-                self.withdraw_too_wide(name, "the partner has sent a narrower view of it")?;
+                self.withdraw_too_wide(name, "the partner now shares fewer parts of it")?;
                 foreign.is_stored = false;
                 break;
             }

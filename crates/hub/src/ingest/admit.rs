@@ -58,7 +58,7 @@ impl IngestBatch<'_> {
             return Ok(IngestOutcome::Admitted);
         }
         if let Some(words) = classified {
-            // Keep only the refusal: no envelope for others to fetch, and no opening.
+            // Store only the rejection. Keep neither the envelope for relaying nor the decrypted commitment opening.
             reception.destroyed = Some(received.digest());
             let reason = (NotAcceptedReason::Classified, words);
             return Ok(refuse(self.ingest, received, ReceiptOutcome::RefusedByPolicy, reason, reception));
@@ -189,7 +189,7 @@ fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verified
             origin: Some(OriginHub { hub: hub.id, country: hub.country }),
             logged: Some(leaf.time),
             kind: stated_kind_in(schema, view.units()),
-            // Only leaves under a verified checkpoint get here, and others confirm them later.
+            // The leaf is covered by its owner's verified checkpoint; other hubs witness it only later.
             anchoring: Some(Anchoring::Signed),
         },
         ..DecisionContext::new(ingest.log.now(), own.country)
@@ -260,7 +260,7 @@ pub(super) fn refuse(
     IngestOutcome::Refused
 }
 
-/// Encodes the receipt for an envelope, to be logged with the next slot leaf.
+/// Encodes the receipt for an envelope. Receipts are logged together, in the next periodic time-slot leaf.
 fn statement(
     ingest: &IngestService,
     received: &ReceivedEnvelope,

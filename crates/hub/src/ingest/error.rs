@@ -25,7 +25,7 @@ pub enum ReceiveError {
     #[error("a stored audience key does not match its identifier")]
     AudienceKey,
     /// An envelope in a leaf of a kind that cannot carry it.
-    #[error("a {0} leaf cannot carry an audience envelope")]
+    #[error("a {0} leaf cannot carry an envelope that is encrypted with a shared audience key")]
     LeafKind(LeafKind),
     /// The roster lists a key for this hub that is not in its files.
     #[error("the encryption key of period {0} is not in this hub's files")]

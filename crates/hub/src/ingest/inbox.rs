@@ -1,4 +1,4 @@
-//! The inbox: a durable list of leaves whose envelopes, keys or openings are still missing.
+//! The inbox: a durable list of other hubs' log entries whose encrypted payload (envelope) is not yet fetched or decrypted.
 
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
@@ -185,7 +185,7 @@ fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> 
         // A withdrawn or erased envelope is never fetched again.
         Some(EnvelopeRetention::Erased) => return discard(),
         Some(_) => {}
-        // The relay rule of a deferred leaf may not have been readable when it was mirrored.
+        // Check again that this hub may fetch it: the software version that queued the leaf may not have understood its header.
         None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => return discard(),
         None => return Ok(InboxItemState::Missing(Box::new(header))),
     }

@@ -164,7 +164,7 @@ pub enum IngestOutcome {
     NotForUs,
     /// An audience key was learnt.
     KeyLearnt,
-    /// The audience's grant is not here yet.
+    /// The key for the envelope's group of recipients has not arrived yet.
     AwaitsKey,
     /// A transferred object that is retried later, because the partner's roster is missing or an earlier withdrawal is pending.
     Postponed,
@@ -185,7 +185,7 @@ pub struct IngestBatch<'a> {
     pending_bytes: u64,
     /// The objects in `pending`. A second version is admitted only after the first is stored.
     uuids: BTreeSet<ObjectUuid>,
-    /// Whether a grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
+    /// Whether a key grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
     learnt: bool,
     /// Sightings from the objects in `pending`.
     sightings: Vec<ReportedSighting>,
@@ -245,7 +245,7 @@ impl<'a> IngestBatch<'a> {
             reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, awaits)?);
         }
         if reception.statement.is_some() && self.ingest.store.logs.opening(&received.log, received.index)?.is_some() {
-            // Reopened after a repair: its statement and review case exist already.
+            // The envelope is being processed again after a repair, so its receipt and review case already exist.
             (reception.statement, reception.review) = (None, None);
         }
         self.pending_bytes += received.body.len();
@@ -292,7 +292,7 @@ impl<'a> IngestBatch<'a> {
             DecryptionOutcome::Contacts(issued, card, opening) => {
                 let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
                 let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
-                // A card dated in the future would block later cards and never expire.
+                // A contact card dated in the future would block later cards and never expire.
                 let now = self.ingest.log.now();
                 self.ingest.store.put_contacts(&origin, issued.min(now), now, &card)?;
                 reception.opening = Some(opening);

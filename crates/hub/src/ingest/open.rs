@@ -33,9 +33,9 @@ use crate::publish::redaction::{RedactedView, has_value};
 use crate::withdrawal;
 
 pub(super) enum DecryptionOutcome {
-    /// A view of an object, verified against its share.
+    /// The parts of an object sent to this hub, verified against the logged commitment.
     View(Box<OpenedView>),
-    /// It decrypts, but does not match its share.
+    /// The envelope decrypts, but its content does not match the logged commitment.
     Invalid(String, Opening),
     /// It uses a feature that this software version does not know.
     Unreadable(String),
@@ -47,7 +47,7 @@ pub(super) enum DecryptionOutcome {
     Outside(AudienceId),
     /// Addressed to other hubs.
     NotForUs,
-    /// For an audience whose grant is not here yet.
+    /// Encrypted with a shared audience key that has not arrived yet.
     AwaitsKey,
     /// Large: it is stored first, so that hubs which fetch it from here do not wait for the decryption.
     KeptFirst,
@@ -214,7 +214,7 @@ fn open_addressed(
 
 pub(super) fn is_erased(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, StoreError> {
     let is_erased = ingest.store.envelopes.is_erased(&received.digest())?;
-    // After a mass withdrawal the envelope is still here.
+    // Also check for a withdrawal: after a mass withdrawal, envelopes are not erased until a person confirms it.
     Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)
 }
 

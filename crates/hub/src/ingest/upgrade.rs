@@ -54,7 +54,7 @@ pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
 }
 
 async fn revisit(ingest: &IngestService) -> Result<(), StoreError> {
-    // Read the queued statements first, so that one which moves into a slot leaf meanwhile is still found there.
+    // Read the queued receipts before the log, so that a receipt which is logged meanwhile is not missed.
     block_in_place(|| {
         let queued = ingest.store.queues.statements(usize::MAX)?;
         let mut queued = queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SLOT_AUDIT_BYTES_MAX).ok());

@@ -10,7 +10,7 @@ use super::LifecycleService;
 use crate::log::log_keys;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 
-/// Logs the receipts and destructions that wait for the next slot leaf, so that a bundle shows them.
+/// Logs the queued receipts and destruction records now instead of in the next time slot, so that an audit bundle includes them.
 ///
 /// # Errors
 /// If the leaf is not written. The statements then keep waiting.
@@ -23,7 +23,7 @@ pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), Heartb
     HeartbeatWriter::resume(lifecycle.sync.clone()).slot(UnixSeconds(log.now().0 / SLOT_S * SLOT_S))
 }
 
-/// Signs a bundle with the keys that the roster lists for the statement's log at the bundle's time.
+/// Signs an audit bundle with the log keys that the roster lists for the time of its export.
 pub fn sign(
     lifecycle: &LifecycleService,
     statement: &ExportStatement,
@@ -36,13 +36,13 @@ pub fn sign(
     Ok(statement.sign_with(log_keys::sign(&*lifecycle.keys, &current.names, &statement.signing_bytes())?))
 }
 
-/// Why a bundle cannot be signed.
+/// Why an audit bundle cannot be signed.
 #[derive(Debug, Error)]
 pub enum SigningError {
     /// The hub has left, or its keys were destroyed.
     #[error("this hub holds no log keys that the roster lists for this time")]
     NoKeys,
-    /// The token failed.
+    /// The HSM token failed.
     #[error(transparent)]
     Token(#[from] KeyStoreError),
 }

@@ -31,7 +31,7 @@ pub(crate) async fn common_with(
     Ok(TreeSize(common))
 }
 
-/// Whether the first `size` leaves here are a prefix of a peer's verified head, which is not smaller.
+/// Whether the first `size` leaves here are a prefix of a peer's verified tree head, which is not smaller.
 pub(super) async fn agrees(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,

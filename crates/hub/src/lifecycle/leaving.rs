@@ -85,13 +85,13 @@ fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(
     closed_at(lifecycle)?.map(drop).ok_or(LeavingError::Unsigned)
 }
 
-/// Writes slot leaves until all queued statements are logged.
+/// Writes time-slot leaves until all queued receipts and destruction records are logged.
 fn state(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
     let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
     let next = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
     while let Some(waiting) = next()? {
         pulse.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
-        // The leaf is only queued, and consumes its statements when written. A second leaf would duplicate them.
+        // The leaf is still in the writer's queue. Appending a second one would log the same records twice.
         if next()? == Some(waiting) {
             return Err(LeavingError::Unwritten);
         }

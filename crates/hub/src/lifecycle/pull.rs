@@ -1,8 +1,7 @@
 //! Pulls the local log back from peers after a restore, without a restart.
 //!
-//! The writer is paused and its unsigned leaves are queued again. The missing leaves are fetched in packages and
-//! verified against a head with both signatures. A new writer then asks the peers again, and the process repeats if the
-//! log has grown.
+//! The writer is paused and its unsigned leaves are queued again. The missing leaves are fetched in packages and verified against a
+//! tree head with both signatures. A new writer then asks the peers again, and the process repeats if the log has grown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,7 @@ use crate::sync::gate;
 /// After this time the next hub is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY: Duration = Duration::from_secs(3);
-/// Tolerated clock skew when deciding whether a head was signed while this node ran.
+/// Tolerated clock skew when deciding whether a tree head was signed while this node ran.
 const CLOCK_SKEW_S: u64 = 5;
 
 /// Records that this disk lost the whole log: it counts as complete only after enough hubs have answered.
@@ -146,12 +145,12 @@ async fn attempt(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
     let settled = tokio::task::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
     tokio::task::block_in_place(|| policy::on_log_recovered(&lifecycle.publisher.policy))?;
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
-    tracing::info!(from = first.0, to = held.0, ?settled, "this log is back from peers");
+    tracing::info!(from = first.0, to = held.0, ?settled, "recovered this hub's log from peers");
     own_envelopes::want(lifecycle, first, held)?;
     Ok(())
 }
 
-/// The hub, if any, whose head does not extend the first `size` local leaves. A hub without a proof is skipped.
+/// The hub, if any, whose tree head does not extend the first `size` local leaves. A hub without a proof is skipped.
 async fn contradicted(
     lifecycle: &Arc<LifecycleService>,
     holders: impl Iterator<Item = HubId>,
@@ -172,7 +171,7 @@ fn is_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     Ok(lifecycle.store.cursors.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
 }
 
-/// How many connected peers answered, and their verified heads of this log, largest first.
+/// How many connected peers answered, and their verified tree heads of this log, largest first.
 async fn heads(lifecycle: &Arc<LifecycleService>) -> (usize, Vec<(HubId, SignedCheckpoint)>) {
     let mut answers = 0;
     let mut heads = Vec::new();
@@ -185,7 +184,7 @@ async fn heads(lifecycle: &Arc<LifecycleService>) -> (usize, Vec<(HubId, SignedC
             Err(error) => tracing::debug!(hub = %peer.hub, %error, "cannot get a peer's checkpoint of this log"),
         }
     }
-    // Newest keys first: a head signed with old keys must not outrank them.
+    // Newest keys first: a tree head signed with old keys must not outrank them.
     let since = |head: &SignedCheckpoint| {
         let directory = lifecycle.membership.snapshot().directory.clone();
         let periods = directory.log(&lifecycle.log.id)?.key_periods().iter();
@@ -219,12 +218,12 @@ async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheck
     }
 }
 
-/// Verifies one package against the leaves here and the head, and stores it.
+/// Verifies one package against the leaves here and the tree head, and stores it.
 fn commit(lifecycle: &LifecycleService, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
     let frontier = lifecycle.store.logs.frontier(&lifecycle.log.id)?;
     let package = Package::decode(bytes)?;
     let verified = match package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint) {
-        // The leaves do not hash to the signed head, so either the fetched or the local leaves belong to another history.
+        // The leaves do not hash to the signed tree head, so either the fetched or the local leaves belong to another history.
         Err(PackageError::Merkle(_)) => return Err(PullError::Diverged { hub, size: head.checkpoint.size }),
         verified => verified?,
     };
@@ -233,7 +232,7 @@ fn commit(lifecycle: &LifecycleService, hub: HubId, head: &SignedCheckpoint, byt
     Ok(())
 }
 
-/// Size of the newest verified head, whether its leaves are here or not.
+/// Size of the newest verified tree head, whether its leaves are here or not.
 fn known(lifecycle: &LifecycleService) -> TreeSize {
     lifecycle.store.logs.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
 }
@@ -255,9 +254,9 @@ enum PullError {
     Gone,
     #[error("hub `{0}` sent no leaves")]
     GaveNothing(HubId),
-    #[error("hub `{hub}` holds another history at size {size}")]
+    #[error("hub `{hub}` has a conflicting history of this log at size {size}")]
     Diverged { hub: HubId, size: TreeSize },
-    #[error("another node signed size {0} while this one ran")]
+    #[error("another node signed this log at size {0} while this node was running")]
     SecondNode(TreeSize),
     #[error("received an invalid package of this log's leaves")]
     Package(#[from] PackageError),

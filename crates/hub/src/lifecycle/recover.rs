@@ -1,4 +1,4 @@
-//! Recovers private openings from the backups that other hubs keep, after the data directory is lost.
+//! After a disk loss, recovers the private data behind this hub's log commitments (openings) from backups kept by other hubs.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ use crate::policy::PolicyError;
 const ENTRIES_PER_READ: u64 = 1_024;
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
-/// Which openings of a log were recovered.
+/// Which commitment openings of a log were recovered.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct RecoveredOpenings {
     /// Backups found at other hubs.
     pub backups: u64,
-    /// Leaves whose opening is private.
+    /// Leaves whose commitment opening is private.
     pub private: u64,
-    /// How many private openings are available.
+    /// How many private commitment openings are available.
     pub held: u64,
-    /// The leaves whose opening is missing, as inclusive index ranges.
+    /// The leaves whose commitment opening is missing, as inclusive index ranges.
     pub missing: Vec<(u64, u64)>,
 }
 
@@ -43,7 +43,7 @@ pub struct HubRecoveryReport {
     pub origin: String,
     /// The number of leaves.
     pub leaves: u64,
-    /// Private openings.
+    /// Private commitment openings.
     pub openings: RecoveredOpenings,
     /// Envelopes of published views.
     pub envelopes: RecoveredEnvelopeCounts,
@@ -94,7 +94,7 @@ struct BackupCandidate {
     header: HeaderDigest,
 }
 
-/// Asks every connected hub for this log's backups, and stores the openings that verify.
+/// Asks every connected hub for this log's backups, and stores the commitment openings that verify.
 async fn openings(
     lifecycle: &Arc<LifecycleService>,
     recovery: &EncryptionKeyPair,
@@ -148,7 +148,7 @@ async fn kept(
     Ok(answers.iter().map(Result::is_ok).collect())
 }
 
-/// Fetches one backup and stores the openings that match their leaves.
+/// Fetches one backup and stores the commitment openings that match their leaves.
 async fn take(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
@@ -185,7 +185,7 @@ async fn take(
         let stands = lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index).map(|entry| entry.leaf);
         match stands {
             Ok(stands) if fits(lifecycle, &stands, &leaf) => leaves.push(leaf),
-            _ => tracing::warn!(index = %leaf.index, "an opening in a backup does not match its leaf"),
+            _ => tracing::warn!(index = %leaf.index, "a commitment opening in a backup does not match its log entry"),
         }
     }
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit: None });
@@ -198,7 +198,7 @@ fn fits(lifecycle: &LifecycleService, stands: &Leaf, leaf: &BackedUpLeaf) -> boo
     opening && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
 }
 
-/// Counts the recovered openings and lists the missing ones.
+/// Counts the recovered commitment openings and lists the missing ones.
 fn account(lifecycle: &LifecycleService, found: &mut RecoveredOpenings) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {

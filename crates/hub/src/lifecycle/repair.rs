@@ -75,7 +75,7 @@ async fn fill(lifecycle: &LifecycleService, log: LogId, range: Range<u64>) {
 }
 
 async fn fill_from(lifecycle: &LifecycleService, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
-    // No proof is needed with a head that ends at the gap: the store checks each leaf against its tree.
+    // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
     let request =
         EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
     let mut packages = lifecycle.network.fetch_entries(hub, request).await?;

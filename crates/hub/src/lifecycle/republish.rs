@@ -84,7 +84,7 @@ fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), Rep
     let parsed = ParsedObject { object, warnings: Vec::new() };
     let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &order).map_err(refused)?;
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
-    // With another seed, hubs that have the earlier copy would see two contents for one version.
+    // Reuse the original salt seed. Otherwise the root hash changes, and recipients see two contents for one version.
     for planned in &mut plans {
         planned.seed = view.seed().cloned();
         planned.keep_at_home = was_kept_at_home;

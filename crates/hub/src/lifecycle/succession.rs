@@ -85,7 +85,7 @@ async fn make(
     Ok(NextGeneration { request: request.to_bytes(), manifest, before })
 }
 
-/// Returns once the roster lists the requested next generation.
+/// Returns once the roster lists the requested next log generation.
 pub async fn listed(lifecycle: &LifecycleService) {
     let mut changes = lifecycle.membership.changes();
     loop {
@@ -126,7 +126,7 @@ async fn last_common(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, Nod
                 Ok(common) => size = common,
                 // Treat it as not connected: one hub must not be able to block another.
                 Err(error @ CommonPrefixError::NoAnswer(_)) => {
-                    tracing::warn!(%error, "ignoring this hub's copy of the log")
+                    tracing::warn!(%error, "ignoring a peer's copy of the log")
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -135,14 +135,14 @@ async fn last_common(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, Nod
     Ok((size, lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?.root()))
 }
 
-/// Why a new generation cannot be requested.
+/// Why a new log generation cannot be requested.
 #[derive(Debug, Error)]
 pub enum SuccessionError {
     /// A peer contradicts this log without proving where the histories diverge.
     #[error(transparent)]
     Shared(#[from] CommonPrefixError),
     /// The generation numbers are used up.
-    #[error("this log has no further generation")]
+    #[error("this log has reached the highest generation number")]
     Generations,
     /// A key store error.
     #[error(transparent)]

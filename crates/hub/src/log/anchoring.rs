@@ -43,7 +43,7 @@ impl LogConfirmations {
         let owner = membership.roster.hub_by_log(log).map(|hub| hub.country);
         let others: BTreeSet<Country> =
             membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
-        // A confirmation counts only if its head matches this hub's copy of the log.
+        // A confirmation counts only if its tree head matches this hub's copy of the log.
         let tree = store.logs.tree(log)?;
         let agrees = |head: &Head| {
             head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
@@ -92,7 +92,7 @@ impl LogConfirmations {
         }
     }
 
-    /// The level of a leaf; `None` behind a fork, where nothing is anchored.
+    /// How widely other hubs have witnessed a leaf; `None` if it comes after a fork in the log.
     pub fn level(&self, index: LeafIndex) -> Option<Anchoring> {
         if self.frozen_at.is_some_and(|size| index.0 >= size) {
             return None;

@@ -1,7 +1,7 @@
-//! Audience keys, each shared by one set of recipient hubs, and the grants that distribute them.
+//! Audience keys, each shared by one set of recipient hubs, and the key grants that distribute them.
 //!
-//! A key serves one set of members under one roster version, for one day. After a restart its secret is still in the
-//! store, but the set is not: a new grant is made, so a restored hub never resumes an old key.
+//! A key serves one set of members under one roster version, for one day. After a restart its secret is still in the store, but the
+//! set is not: a new key grant is made, so a restored hub never resumes an old key.
 
 pub mod expiry;
 
@@ -48,11 +48,11 @@ struct ActiveAudienceKey {
     key: std::sync::Arc<AudienceKey>,
     until: UnixSeconds,
     envelopes: u64,
-    /// Whether its grant is durably logged. Until then only the publish that grants the key may use it.
+    /// Whether its key grant is durably logged. Until then only the publish that grants the key may use it.
     logged: bool,
 }
 
-/// A key for an audience, and the grant to log before its first envelope.
+/// The encryption key for a set of recipient hubs, and the log entry that distributes it, to be logged before its first use.
 pub struct GrantedAudienceKey {
     /// The key.
     pub key: std::sync::Arc<AudienceKey>,
@@ -61,8 +61,8 @@ pub struct GrantedAudienceKey {
 }
 
 impl AudienceKeyManager {
-    /// Takes the lock for new grants, unless all these audiences have keys. A key is shared only once its grant is
-    /// durable, or an envelope could outlive a grant that was never logged.
+    /// Takes the lock for new key grants, unless all these audiences have keys. A key is shared only once its grant is durable, or
+    /// an envelope could outlive a grant that was never logged.
     pub(crate) fn reserve<'a>(
         &self,
         snapshot: &MembershipSnapshot,
@@ -74,7 +74,7 @@ impl AudienceKeyManager {
         (!in_force).then(|| self.granting.lock())
     }
 
-    /// Whether all these audiences have a key whose grant is in the log.
+    /// Whether each of these sets of recipient hubs has a key whose distribution is already logged.
     pub(crate) fn are_in_force<'a>(
         &self,
         snapshot: &MembershipSnapshot,
@@ -89,7 +89,7 @@ impl AudienceKeyManager {
         })
     }
 
-    /// The key of an audience, with a new grant if none is in force. `members` need not include this hub.
+    /// The key of an audience, with a new key grant if none is in force. `members` need not include this hub.
     pub(crate) fn key_for(
         &self,
         store: &Store,
@@ -119,13 +119,13 @@ impl AudienceKeyManager {
         Ok(GrantedAudienceKey { key, grant: Some(grant) })
     }
 
-    /// Shares a key once its grant is durably logged.
+    /// Shares a key once its key grant is durably logged.
     pub fn settle(&self, key: &AudienceKey) {
         let mut state = self.state.lock();
         state.open.values_mut().filter(|open| open.key.id() == key.id()).for_each(|open| open.logged = true);
     }
 
-    /// Forgets an audience whose grant was not logged, so that it does not count towards the hourly limit.
+    /// Forgets an audience whose key grant was not logged, so that it does not count towards the hourly limit.
     pub fn forget(&self, key: &AudienceKey) {
         let mut state = self.state.lock();
         state.grants.pop();
@@ -153,7 +153,7 @@ impl AudienceKeyState {
         Ok(())
     }
 
-    /// Serials always ascend, across restarts and restores.
+    /// Returns the next serial number for a key grant. Serials always increase, even across restarts and restores.
     fn take_serial(&mut self, store: &Store, maker: &LeafMaker<'_>) -> Result<GrantSerial, AudienceError> {
         let highest = store.highest_grant_serial(maker.log)?.0;
         let next = highest.max(self.last_serial) + 1;
@@ -213,7 +213,7 @@ fn grant_leaf(
         replaces: None,
     };
     let record = record(codec::encode(&share), Vec::new())?;
-    // A grant reveals no recipient and holds no content, so every member may relay it.
+    // A key grant reveals no recipient and holds no content, so every member may relay it.
     let draft = maker.draft(RelayScope::Members, &record.opening, b"");
     let mut body = Vec::new();
     let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;

@@ -73,7 +73,7 @@ fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The version that the PUBLISH or RELEASE at a leaf is about, if its opening is here.
+/// The version that the PUBLISH or RELEASE at a leaf is about, if its commitment opening is here.
 pub(crate) fn version_at(
     store: &Store,
     log: &LogId,

@@ -1,4 +1,4 @@
-//! Backups of private openings: one per slot leaf, kept by other hubs.
+//! Encrypted backups of the private data behind log commitments (openings). One is made per time slot and kept by other hubs.
 
 use cresset_crypto::envelope::{DirectRecipients, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
@@ -18,12 +18,12 @@ use crate::membership::is_eea;
 /// Cursor with the log size up to which openings are backed up.
 const DONE: &str = "own-log/backed-up";
 const ENTRIES_PER_READ: u64 = 1_024;
-/// Room for the slot leaf's share and the frames around share and leaves.
+/// Bytes reserved in a backup for the time-slot leaf's metadata and for encoding overhead.
 const FRAMING_BYTES: usize = 1 << 10;
 
-/// The next backup, encrypted for a slot leaf.
+/// The next backup, encrypted for a time-slot leaf.
 pub struct NextBackup {
-    /// The envelope's header. The slot leaf binds its digest.
+    /// The envelope's header. The time-slot leaf binds its digest.
     pub header: EnvelopeHeader,
     /// Body of its envelope.
     pub body: Vec<u8>,
@@ -34,8 +34,8 @@ pub struct NextBackup {
     pub more: bool,
 }
 
-/// Encrypts the private openings since the last backup to the recovery key and the roster's auditors. `slot` is the opening of the
-/// slot leaf that will carry the backup.
+/// Encrypts the private commitment openings since the last backup to the recovery key and the roster's auditors. `slot` is the
+/// opening of the time-slot leaf that will carry the backup.
 pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBackupError> {
     let snapshot = local.membership.snapshot();
     let own = snapshot.roster.hub(&local.me).ok_or(OpeningBackupError::NotListed)?;
@@ -125,12 +125,12 @@ fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
     Ok((Backup { from: LeafIndex(from.0), to: TreeSize(at), leaves }, at < size.0))
 }
 
-/// Size of the log up to which its openings are backed up.
+/// Size of the log up to which its commitment openings are backed up.
 pub fn backed_up(local: &LocalLog) -> Result<TreeSize, StoreError> {
     mark(local, DONE).map(TreeSize)
 }
 
-/// Why a backup cannot be created.
+/// Why a backup of the log's private commitment openings cannot be created.
 #[derive(Debug, Error)]
 pub enum OpeningBackupError {
     /// The roster names no recovery key for this hub.

@@ -14,7 +14,7 @@ use super::{LocalLog, is_kept};
 use crate::error::ServiceError;
 
 impl LocalLog {
-    /// Appends a record for each share that was not logged under this topic before, and waits for the writer. It blocks.
+    /// Logs each record privately, unless it was already logged under this topic. Blocks until the log writer responds.
     pub fn log_once(&self, topic: &str, shares: impl IntoIterator<Item = Vec<u8>>) -> Result<(), ServiceError> {
         // An urgent flag would tell every member that this hub reacted to something.
         let maker = self.maker(false);
@@ -28,7 +28,6 @@ impl LocalLog {
                 let leaf = leaf(share).map_err(ServiceError::internal)?;
                 let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
                 let sender = sender.clone();
-                // The receiver may be gone.
                 appends.push(AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
             }
         }

@@ -1,4 +1,4 @@
-//! Proves leaves to another consortium in a transfer, with their openings and a signed checkpoint.
+//! Proves leaves to another consortium in a transfer, with their commitment openings and a signed checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +31,8 @@ impl<'a> CoveringCheckpoints<'a> {
         &self.heads
     }
 
-    /// Returns a leaf with its opening, and adds a checkpoint that covers it. `None` if that is not possible yet: a direct delivery
-    /// can arrive before its leaf, and a mirror can lag behind its checkpoint.
+    /// Returns a leaf with its commitment opening, and adds a checkpoint that covers it. `None` if that is not possible yet: a
+    /// direct delivery can arrive before its leaf, and a mirror can lag behind its checkpoint.
     pub fn cover(&mut self, log: LogId, index: LeafIndex, opening: Opening) -> Result<Option<LoggedLeaf>, StoreError> {
         let leaf = match self.local.store.logs.entry(&log, index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
@@ -62,7 +62,7 @@ impl<'a> CoveringCheckpoints<'a> {
             leaves.push(maker.private(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
         }
         let unsigned =
-            || ServiceError::not_yet("the log is not signed at the moment").hint("`cresset status` says why");
+            || ServiceError::not_yet("this hub is not signing its log at the moment").hint("`cresset status` says why");
         let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
             AppendResponse::Signed { first, .. } => first,
             AppendResponse::Busy => return Err(ServiceError::busy()),

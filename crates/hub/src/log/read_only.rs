@@ -23,7 +23,7 @@ impl<'a> ReadOnlyLogs<'a> {
         self.0.logs.log_size(log)
     }
 
-    /// The newest signed head.
+    /// The newest signed tree head.
     pub fn head(self, log: &LogId) -> Result<Option<StoredHead>, StoreError> {
         self.0.logs.head(log)
     }
@@ -43,7 +43,7 @@ impl<'a> ReadOnlyLogs<'a> {
         self.0.logs.index_of(log, leaf)
     }
 
-    /// The heads of a log that other hubs have reported.
+    /// The tree heads of a log that other hubs have reported.
     pub fn observations(self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>, StoreError> {
         self.0.logs.observations(log)
     }

@@ -1,4 +1,4 @@
-//! Builds leaves: a share and an audit part become an opening, its commitment, and the leaf.
+//! Builds log leaves. Each commits to a blinded record with a part for recipients (the share) and a part for the auditor.
 
 use cresset_crypto::envelope::{EnvelopeDraft, Payload};
 use cresset_crypto::{RandomnessError, random_bytes};
@@ -25,9 +25,9 @@ pub struct LeafMaker<'a> {
     pub urgent: bool,
 }
 
-/// An opening and its audit part, before the leaf is built.
+/// A commitment opening and its audit part, before the leaf is built.
 pub struct BlindedRecord {
-    /// Share, blinding and inner MAC.
+    /// The commitment opening: the data for recipients, the blinding value and the inner MAC.
     pub opening: Opening,
     /// The part for the auditor.
     pub audit: AuditPart,
@@ -39,7 +39,7 @@ impl BlindedRecord {
     }
 }
 
-/// Blinds a share and an audit part (empty for none).
+/// Builds a blinded record from the data for recipients (`share`) and for the auditor (`audit`, which may be empty).
 pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<BlindedRecord, RandomnessError> {
     let audit = AuditPart { r2: Blinding::new(random_bytes()?), audit };
     let opening = Opening { r: Blinding::new(random_bytes()?), share, inner_mac: audit.inner_mac() };
@@ -51,7 +51,7 @@ impl<'a> LeafMaker<'a> {
         EnvelopeDraft { consortium: self.consortium, log: self.log, relay, opening, payload }
     }
 
-    /// A leaf of a public kind: its opening replicates with it.
+    /// Builds a public leaf, whose commitment opening is replicated to all hubs.
     pub fn public(&self, share: &PublicShare, binding: Binding) -> Result<NewLeaf, RandomnessError> {
         let record = record(share.to_bytes(), Vec::new())?;
         let leaf = self.leaf(share.leaf_kind(), &record.opening, binding, None);

@@ -21,7 +21,7 @@ pub enum LogStatus {
     PullingBack {
         /// The number of leaves stored locally.
         held: TreeSize,
-        /// The size of the newest known head.
+        /// The size of the newest known tree head.
         of: TreeSize,
         /// Why the last attempt failed.
         trouble: Option<String>,
@@ -30,21 +30,21 @@ pub enum LogStatus {
     Diverged {
         /// The peer.
         hub: HubId,
-        /// Size of its head.
+        /// Size of its tree head.
         size: TreeSize,
     },
-    /// The fence records a head that neither this disk nor any responding peer has.
+    /// The anti-rollback fence records a checkpoint that neither this disk nor any responding peer has.
     Unaccounted {
         /// Its size.
         size: TreeSize,
     },
-    /// The next generation was requested, which fixes where this one ends.
+    /// The next log generation was requested, which fixes where this one ends.
     Ending,
     /// The peers are connected to another node with this hub's keys.
     Elsewhere,
     /// Another node signed with this hub's keys while this one ran.
     SecondNode {
-        /// Size of the head that this node did not sign.
+        /// Size of the tree head that this node did not sign.
         size: TreeSize,
     },
 }
@@ -55,7 +55,7 @@ pub struct LogState {
     standing: Mutex<LogStatus>,
     /// Notified when a peer is ahead.
     pub(crate) behind: Notify,
-    /// Notified when peers should be asked for their heads of this log.
+    /// Notified when peers should be asked for their tree heads of this log.
     pub ask: Notify,
     /// Notified when envelopes of recovered leaves should be fetched.
     pub envelopes: Notify,
@@ -86,7 +86,7 @@ impl LogState {
         UnixSeconds(self.since.load(Ordering::Relaxed))
     }
 
-    /// Advances the round-robin counter.
+    /// Advances the round-robin counter that selects the next peer to ask for its checkpoint of this log.
     pub fn take_turn(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
@@ -114,7 +114,7 @@ impl fmt::Display for SigningStatus {
     }
 }
 
-/// Whether the log is signed now.
+/// Whether the hub is currently signing checkpoints of its log and, if not, why.
 pub fn signing(local: &LocalLog) -> SigningStatus {
     if let Some(leaving) = local.leaving.order() {
         let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
@@ -158,7 +158,7 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
             "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
                 .to_owned()
         }
-        LogStatus::Writer if writer.halted => "halted: the fence was moved by another process".to_owned(),
+        LogStatus::Writer if writer.halted => "halted: another process has changed the anti-rollback fence".to_owned(),
         LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
         LogStatus::Writer => match local.state.operators.waiting(local.now()) {
             Some(word) => format!(

@@ -1,5 +1,5 @@
-//! The two-person rule: for overriding the start-up check when the fence is lost and too few hubs respond, for accepting a roster
-//! without the old quorum, and for a policy that drops a second-person rule.
+//! The two-person rule: for overriding the start-up check when the anti-rollback fence is lost and too few hubs respond, for
+//! accepting a roster without the old quorum, and for a policy that drops a second-person rule.
 //!
 //! Signing from an old state forks the log permanently, so one person is not enough, and nobody can do it while a peer
 //! is known to be ahead.

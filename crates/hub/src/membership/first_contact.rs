@@ -29,7 +29,7 @@ impl FirstContactCheck {
         if !awaits.map_err(|error| ServiceError::not_yet(error.to_string()))? {
             return Ok(());
         }
-        // A full session shows that both sides had the same newest version.
+        // A peer gets an unrestricted session only if it has the same newest roster, so such a session is a confirmation.
         let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
         self.membership.check_first_contact(&named_by, now).map_err(|error| {

@@ -416,7 +416,7 @@ fn log_rescue(roster: &VerifiedRoster) {
     if roster.signed().rescue.is_some() {
         let version = roster.version();
         let digest = roster.digest();
-        tracing::error!(%version, %digest, "hubs and root key have replaced the officers without their quorum; if this is news, call other hubs");
+        tracing::error!(%version, %digest, "the officers were replaced by hubs and the root key, without the officers' quorum; if you did not expect this, call other hubs");
     }
 }
 

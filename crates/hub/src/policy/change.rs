@@ -20,9 +20,9 @@ use crate::log::is_durable;
 use crate::log::records::LeafMaker;
 use crate::policy::error::PolicyError;
 
-/// How often to check for a missing bundle or a changed log.
+/// How often to check for a missing policy bundle or a changed log.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// How often peers are asked for a bundle. Roster requests share the same rate limit.
+/// How often peers are asked for a policy bundle. Roster requests share the same rate limit.
 const ASK_PERIOD: Duration = Duration::from_secs(5);
 /// How often the cached history is updated, so that a start reads little of the log.
 const HISTORY_PERIOD: Duration = Duration::from_secs(60);
@@ -128,7 +128,7 @@ fn append(policy: &PolicyService, engine: &Engine, at: UnixSeconds) -> Result<Ap
     Ok(policy.log.writer.append_and_wait(vec![leaf], Lane::Barrier))
 }
 
-/// The share of a POLICY leaf for an engine.
+/// The public content of the POLICY log entry that records this engine's policy bundles.
 pub fn share(engine: &Engine) -> PolicyShare {
     let bundles = engine.bundles().to_vec();
     PolicyShare { kind: KindTag, suite: Suite::Hybrid2026, bundles, engine: ENGINE_VERSION.to_owned() }

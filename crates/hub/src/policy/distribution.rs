@@ -10,7 +10,7 @@ use cresset_provenance::{Store, StoreError};
 use super::{PolicyService, history};
 use crate::error::{ErrorKind, ServiceError};
 
-/// Asks connected hubs in turn. Returns whether the bundle was fetched.
+/// Asks connected hubs in turn. Returns whether the policy bundle was fetched.
 pub(super) async fn fetch(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
     for peer in network.peers() {
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
@@ -38,7 +38,7 @@ pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result
     Ok(is_it)
 }
 
-/// Serves the consortium's bundle. National bundles are never served.
+/// Serves the consortium's policy bundle. National bundles are never served.
 pub fn serve(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, RequestRejection> {
     let bundle = history::stored(&policy.store, digest).map_err(|error| {
         tracing::error!(%error, "a policy bundle cannot be read");
@@ -59,13 +59,13 @@ pub fn import(policy: &PolicyService, bundle: &PolicyBundle) -> Result<PolicyDig
     Ok(digest)
 }
 
-/// Why a bundle is not imported.
+/// Why a policy bundle is not imported.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", self.problem())]
 pub enum ImportError {
-    /// The bundle is not of the consortium layer.
+    /// The policy bundle is not of the consortium layer.
     Layer,
-    /// The bundle does not load.
+    /// The policy bundle does not load.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// A database error.

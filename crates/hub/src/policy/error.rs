@@ -14,15 +14,15 @@ use crate::error::{ErrorKind, ServiceError};
 #[derive(Clone, Debug, Error)]
 #[error("{}", self.problem())]
 pub enum PolicyError {
-    /// The roster names a bundle that has not come yet.
+    /// The roster names a policy bundle that has not come yet.
     ConsortiumMissing(PolicyDigest),
-    /// The log names a national bundle that this disk has lost.
+    /// The log names a national policy bundle that this disk has lost.
     NationalMissing(PolicyDigest),
-    /// The roster names a bundle of another layer.
+    /// The roster names a policy bundle of another layer.
     NotTheConsortiums(PolicyDigest),
-    /// The generation before this log is not on this disk, and nothing has been adopted since.
+    /// The previous log generation, which records the national policy, is missing, and no policy has been adopted since.
     HistoryMissing(String),
-    /// A bundle does not load.
+    /// A policy bundle does not load.
     Unusable(Arc<EngineError>),
     /// The roster has just changed.
     Changing,

@@ -27,7 +27,7 @@ pub struct LoggedPolicyChange {
     /// The time of the change.
     #[n(1)]
     pub at: UnixSeconds,
-    /// The bundles in force from then on, baseline first.
+    /// The policy bundles in force from then on, baseline first.
     #[n(2)]
     pub bundles: Vec<PolicyDigest>,
     /// The version of the policy engine.
@@ -114,7 +114,7 @@ pub(super) fn changed_since(
 pub(super) struct LogGenerations {
     /// The newest first.
     pub(super) logs: Vec<LogId>,
-    /// The earlier generation that this disk lacks, if any. Its policy is unknown.
+    /// The earlier log generation that this disk lacks, if any. Its policy is unknown.
     pub(super) missing: Option<String>,
 }
 
@@ -168,7 +168,7 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChang
     Ok(history.changes)
 }
 
-/// A stored bundle.
+/// A stored policy bundle.
 pub fn stored(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
     let bytes = store.policies.policy(digest)?;
     Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))

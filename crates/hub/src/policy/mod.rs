@@ -171,7 +171,7 @@ pub struct PolicyReadGuard<'a> {
 }
 
 impl PolicyReadGuard<'_> {
-    /// Whether a decision made under these bundles is still valid.
+    /// Whether a decision made under these policy bundles is still valid.
     pub fn allows(&self, bundles: &[PolicyDigest]) -> bool {
         let in_force = self.policy.in_force.read();
         in_force.fault.is_none() && in_force.engine.bundles() == bundles

@@ -17,7 +17,7 @@ use crate::policy::error::PolicyError;
 
 /// Policies that an operator wants in force.
 pub struct NationalPolicyProposal {
-    /// Name of the bundle.
+    /// Name of the policy bundle.
     pub name: String,
     /// Its version; the next one if absent.
     pub version: Option<u64>,
@@ -65,7 +65,7 @@ pub fn adopt(
     if let Some(until) = second_approval_deadline(policy, &engine, word)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
-    // Store the bundle before the log refers to it.
+    // Store the policy bundle before the log refers to it.
     selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
     log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
@@ -98,7 +98,7 @@ pub fn try_out(policy: &PolicyService, policies: &str) -> Result<Engine, Adoptio
     Ok(PolicyBundleSelection { consortium, national }.engine()?)
 }
 
-/// Restores the previous national bundle, or none if the current one was the first.
+/// Restores the previous national policy bundle, or none if the current one was the first.
 pub fn roll_back(
     policy: &PolicyService,
     word: &OperatorApproval,
@@ -134,7 +134,7 @@ fn adopted(policy: &PolicyService) -> Result<(Vec<Option<PolicyDigest>>, Option<
     Ok((adopted.iter().map(|change| change.national(policy)).collect::<Result<_, _>>()?, missing))
 }
 
-/// Why a national bundle cannot be adopted or rolled back.
+/// Why a national policy bundle cannot be adopted or rolled back.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub enum AdoptionError {
@@ -148,18 +148,18 @@ pub enum AdoptionError {
     /// These policies are already in force.
     #[error("these policies are already in force")]
     Same,
-    /// The bundle is too large.
+    /// The policy bundle is too large.
     #[error("the policy bundle has {0} bytes; the limit is {BUNDLE_BYTES_MAX}")]
     TooLarge(usize),
     /// It lifts a second-person rule, and the configuration does not let Unix users approve that.
     UnixUsersDoNotCount,
-    /// There is no national bundle to roll back.
+    /// There is no national policy bundle to roll back.
     #[error("no national policy is in force")]
     NothingToTakeBack,
     /// The lower layers or the log are unusable.
     #[error(transparent)]
     Policy(#[from] PolicyError),
-    /// The bundle does not load.
+    /// The policy bundle does not load.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// A database error.

@@ -1,4 +1,4 @@
-//! Which bundles should be in force, and the engine that they make.
+//! Which policy bundles should be in force, and the engine that they make.
 
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
@@ -9,15 +9,15 @@ use super::history::{self, LogGenerations, LoggedPolicyChange, stored};
 use crate::membership::Membership;
 use crate::policy::error::PolicyError;
 
-/// Copies of the national bundles, as rows that the journal covers. The log only names them, and no other hub has them.
+/// Copies of the national policy bundles, as rows that the journal covers. The log only names them, and no other hub has them.
 const NATIONAL: &str = "policy/national/";
 
 /// The layers above the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PolicyBundleSelection {
-    /// The bundle that the roster names.
+    /// The policy bundle that the roster names.
     pub consortium: Option<PolicyBundle>,
-    /// The bundle that operators adopted.
+    /// The policy bundle that operators adopted.
     pub national: Option<PolicyBundle>,
 }
 
@@ -67,13 +67,13 @@ pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Optio
     }
 }
 
-/// The last logged national bundle. A new generation inherits that of the previous one.
+/// The last logged national policy bundle. A new generation inherits that of the previous one.
 fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
     let change = last_change(store, log)?;
     let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::highest) else { return Ok(None) };
     match stored(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
-        // A roster names the bundle, so try to fetch it from peers. That alone does not prove that it is not national.
+        // A roster names the missing bundle, so fetch it from peers. Only its content shows whether it is a national bundle.
         None if membership.names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
         None => Err(PolicyError::NationalMissing(*highest)),
     }
@@ -99,7 +99,7 @@ pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<
     let load = |digest: &PolicyDigest| stored(store, digest).ok().flatten();
     let above = digests.iter().skip(1).filter_map(load);
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
-    // If the newest national bundle was lost with the disk, the one before it restricts readers more than none does.
+    // If the newest national policy bundle was lost with the disk, the one before it restricts readers more than none does.
     let highest = changes.iter().rev().map_while(LoggedPolicyChange::highest).find_map(load);
     let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
     bundles.extend(earlier);
@@ -110,13 +110,13 @@ pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<
     }
 }
 
-/// Stores a national bundle so that it survives a restore.
+/// Stores a national policy bundle so that it survives a restore.
 pub(super) fn store_national(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<(), StoreError> {
     store.cursors.set_cursor(&format!("{NATIONAL}{digest}"), bytes)?;
     store.policies.put_policy(digest, bytes)
 }
 
-/// Stores the national bundles that were restored from the journal.
+/// Stores the national policy bundles that were restored from the journal.
 pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
     for (_, bytes) in store.cursors.cursors_from(NATIONAL, "", usize::MAX)? {
         if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {

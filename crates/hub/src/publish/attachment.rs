@@ -24,7 +24,7 @@ use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 
-/// A view follows its RELEASE within this many leaves: each hub has at most one view and one grant.
+/// Maximum distance in the log from a RELEASE entry to its per-recipient views: each hub has at most one view and one key grant.
 const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
 
 impl Publisher {
@@ -160,8 +160,8 @@ impl Publisher {
     }
 }
 
-/// The hubs that receive the content key. It is a container field without a role, so any obligation on the container withholds it,
-/// as does `strip-attribution` on any unit.
+/// The hubs that receive the content key. It is a top-level field without a role, so any redaction obligation on the top-level unit
+/// withholds it, as does `strip-attribution` on any unit.
 fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
     let mut hubs = Vec::new();
     for (classes, recipients) in table.groups_of_recipients() {

@@ -69,7 +69,7 @@ impl<'a> ValueEraser<'a> {
     pub(crate) fn edit(&self, unit: &Unit) -> UnitEdit {
         let needle = self.needle;
         let may_go = unit.kind != UnitKind::Container;
-        // References to an element have its UUID too.
+        // Units that refer to a removed element carry its UUID, and so are removed with it.
         if may_go && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
             return UnitEdit::Remove;
         }
@@ -77,7 +77,7 @@ impl<'a> ValueEraser<'a> {
             return UnitEdit::Keep;
         }
         let mut fields = Vec::new();
-        // Generalised forms are derived again.
+        // Skip generalised copies of values; they are recomputed from the edited fields.
         for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
             if !needle.is_in_field(field) {
                 fields.push(field.clone());

@@ -45,13 +45,13 @@ pub enum PublishError {
     /// Planning failed.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// The decision table is invalid.
+    /// The release decision table is invalid.
     #[error(transparent)]
     Release(#[from] ReleaseError),
     /// The attribute tree cannot be built.
     #[error(transparent)]
     Object(#[from] ObjectError),
-    /// A view cannot be built.
+    /// A per-recipient view cannot be built.
     #[error(transparent)]
     View(#[from] ViewError),
     /// An audience key is unavailable.
@@ -66,7 +66,7 @@ pub enum PublishError {
     /// A database operation failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A view exceeds the object size limit.
+    /// A per-recipient view exceeds the object size limit.
     TooLarge(u64),
     /// A TLP:RED view exceeds the size limit of a direct delivery.
     DirectTooLarge(usize),

@@ -37,7 +37,7 @@ impl Publisher {
         outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))
     }
 
-    /// The recipients of `unit` (default: the container) in a local object's newest version, with the strictest TLP each got.
+    /// The recipients of `unit` (default: the top-level unit) in a local object's newest version, with the strictest TLP each got.
     pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
         let published = PublishedVersion::find(self, id)?;
         let mut labels = Vec::new();

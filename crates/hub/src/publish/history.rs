@@ -33,7 +33,7 @@ pub struct PublishedVersion {
 pub struct ReleaseRecord {
     /// When it was logged.
     pub at: UnixSeconds,
-    /// The decision table, which records the units that each hub received.
+    /// The release decision table, which records the units that each hub received.
     pub table: ReleaseAudit,
     pub(super) overrides: Option<Overrides>,
 }

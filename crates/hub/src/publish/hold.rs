@@ -121,7 +121,7 @@ pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanF
     Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
 }
 
-/// The journal covers this row, so the hub notices a restore from before a cancellation, and calls [`stop_restored`].
+/// Row written on each cancellation. It is journaled, so the hub detects a restore that undid one and calls [`stop_restored`].
 const LAST_CANCELLED: &str = "hold/last-cancelled";
 
 /// Cancels a publish before it is released.

@@ -45,7 +45,7 @@ const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 /// The leaves of one object, ready for one append.
 #[derive(Default)]
 pub(super) struct ObjectLeaves {
-    /// RELEASE, then grants and views.
+    /// The RELEASE decision record, followed by the key grants and per-recipient views.
     pub(super) leaves: Vec<NewLeaf>,
     pub(super) views: Vec<PublishedViewLeaf>,
     /// Audience keys that these leaves grant.
@@ -251,7 +251,7 @@ fn announced_view(
     Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
 }
 
-/// A view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
+/// A per-recipient view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
 fn direct_view(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
@@ -351,7 +351,7 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
                     return Ok(seed);
                 }
             }
-            // A fresh seed would make it look like different content.
+            // Fail instead of generating a new seed, which would give the same version a different root hash.
             Err(StoredViewError::Store(error)) => return Err(error.into()),
             Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
         }

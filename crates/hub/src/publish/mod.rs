@@ -1,4 +1,4 @@
-//! Publishing: a document is parsed into units, policy plans who gets which, and each view is encrypted and logged.
+//! Publishing: a document is parsed into units, policy plans who gets which, and each per-recipient view is encrypted and logged.
 
 mod affected;
 mod again;
@@ -170,7 +170,7 @@ impl PlannedPublish {
 pub struct EarlierVersionHolders {
     /// The version that they hold.
     pub version: ObjectVersion,
-    /// The TLP of its container.
+    /// The TLP of its top-level unit.
     pub tlp: Tlp,
     /// The hubs, sorted.
     pub hubs: Vec<HubId>,
@@ -192,7 +192,7 @@ pub enum ExecutionOutcome {
 pub struct SubmittedPublish {
     /// What was planned.
     pub planned: PlannedPublish,
-    /// The views, in the plan's order, with the position of their leaves in the append.
+    /// The per-recipient views, in the plan's order, with the position of their leaves in the append.
     pub views: Vec<PublishedViewLeaf>,
     /// Position of the RELEASE leaf in the append.
     pub release: usize,
@@ -210,7 +210,7 @@ impl SubmittedPublish {
     }
 }
 
-/// A view's leaf.
+/// A per-recipient view's leaf.
 pub struct PublishedViewLeaf {
     /// Index into the plan's views.
     pub view: usize,
@@ -220,7 +220,7 @@ pub struct PublishedViewLeaf {
     pub bytes: u64,
 }
 
-/// Parses a document and marks its objects by their labels, their source's defaults, signs of restriction and the detectors.
+/// Parses a document and marks its objects by their labels, source defaults, restriction hints in text, and the detectors.
 ///
 /// Detectors split units, so unit numbers always refer to the result of this function.
 fn read(

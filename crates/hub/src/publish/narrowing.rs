@@ -99,7 +99,7 @@ fn adds_restriction(old: &Marking, new: &Marking) -> bool {
     if old.tlp_is_default && !new.tlp_is_default { new.tlp > old.tlp } else { !old.at_least_as_strict_as(new) }
 }
 
-/// The classes of units that each recipient got.
+/// The marking classes of units that each recipient got.
 fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
     let released = table.recipients.iter().enumerate().map(|(at, hub)| (hub.hub, table.released_classes(at)));
     released.filter(|(_, classes)| !classes.is_empty()).collect()

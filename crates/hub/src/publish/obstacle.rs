@@ -52,9 +52,10 @@ pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &Publis
     }
     for warning in &planned.parsed.warnings {
         let (reason, command) = match warning {
-            Warning::NotInspected { reason, is_accepted: false } => {
-                (format!("the hub could not read it for labels: {reason}"), "cresset publish --not-inspected FILE")
-            }
+            Warning::NotInspected { reason, is_accepted: false } => (
+                format!("the hub could not scan the file for labels: {reason}"),
+                "cresset publish --not-inspected FILE",
+            ),
             Warning::UnclearSignInFile => (
                 "a column or property may restrict it".to_owned(),
                 "cresset review answer ID --label COLOUR --reason TEXT",
@@ -68,7 +69,7 @@ pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &Publis
     }
     if marking.held.is_some() && !open_signs(&planned.parsed).is_empty() {
         let command = "cresset review answer ID --label COLOUR --reason TEXT".to_owned();
-        return plain("it has a sign of restriction that its label does not cover".to_owned(), Some(command));
+        return plain("its text hints at a restriction that its label does not cover".to_owned(), Some(command));
     }
     let addressing = &order.addressing;
     let is_addressed = !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red));

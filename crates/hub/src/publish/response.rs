@@ -113,7 +113,7 @@ pub struct AffectedObject {
     pub needs_confirmation: bool,
     /// Hyphenated UUIDs of this hub's derived objects that are withdrawn because of it.
     pub derived: Vec<String>,
-    /// Whether every holder of an earlier version gets the new one, or a notice.
+    /// Whether every holder of an earlier version gets the new one, or a "superseded" notice.
     #[serde(skip)]
     pub(super) reaches_all_holders: bool,
 }
@@ -228,7 +228,7 @@ pub struct HeldUnit {
     pub words: SmolStr,
 }
 
-/// One released view.
+/// One released per-recipient view.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PublishedView {
     /// Countries of the hubs that can open it.
@@ -274,11 +274,11 @@ pub struct LeafPosition {
     pub state: LeafState,
     /// Origin of the log.
     pub origin: String,
-    /// Index; absent while the start-up gate holds publishes.
+    /// The leaf's index; absent while publishes are queued during the log's start-up check.
     pub index: Option<u64>,
     /// Size of the signed tree that includes it; absent while pending.
     pub size: Option<u64>,
-    /// Hexadecimal leaf hash; absent while the gate holds publishes.
+    /// Hexadecimal leaf hash; absent while publishes are queued during the log's start-up check.
     pub leaf_hash: Option<String>,
 }
 

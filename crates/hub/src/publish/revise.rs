@@ -161,7 +161,7 @@ impl MinimumMarkings {
             before.any(|before| !unit.marking.at_least_as_strict_as(before))
         };
         match next.units.iter().any(|unit| is_weaker(&unit)) {
-            true => Err(ServiceError::usage("other parts of it would be released more widely than before")),
+            true => Err(ServiceError::usage("the edit would release other parts more widely than before")),
             false => Ok(()),
         }
     }
@@ -212,7 +212,7 @@ fn apply(
                 unit.attributes.clone_from(fields);
             }
         }
-        // If the container has no time, the first unit with one carries the new version.
+        // If the top-level unit has no modification time, advance that of the first unit which has one.
         let may_carry = !is_dated && (unit.kind == UnitKind::Container || next.is_some_and(|it| !it.is_numbered_here));
         if matches!(edit, UnitEdit::Replace(_)) || (may_carry && matches!(edit, UnitEdit::Keep)) {
             is_dated |= next.is_some_and(|next| advance_times(schema, unit, version, next.now));

@@ -114,12 +114,12 @@ enum PrepareOutcome {
     /// The same version already went to the same hubs, at this log index if known.
     Before(Option<LeafIndex>),
     Now(ObjectLeaves),
-    /// An audience has no key yet, and the caller did not allow a grant.
+    /// An audience has no key yet, and the caller did not allow a key grant.
     NeedsGrant,
 }
 
 /// Checks a plan and builds its leaves. Audience keys are granted only if `granting` is set. It then receives a lock to hold until
-/// the writer responds, so that nobody uses a key whose grant is not yet durable.
+/// the writer responds, so that nobody uses a key whose key grant is not yet durable.
 fn prepare<'a>(
     service: &'a Publisher,
     is_stuck: bool,
@@ -161,7 +161,7 @@ fn prepare<'a>(
     let is_new = if releases_nothing { keep } else { before.is_none() };
     if !is_new && notices.is_empty() {
         if before.is_some() {
-            // Inputs that were forgotten can be added by publishing the same version again.
+            // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
             derived::record(service, planned)?;
         }
         let first = before.or(planned.keep_at_home.then_some(None));
@@ -181,12 +181,12 @@ fn prepare<'a>(
     }
     let mut made =
         if is_new { make(service, &snapshot, &maker, planned, has_versions)? } else { ObjectLeaves::default() };
-    // In the same append, so that a crash cannot separate a version from its notices.
+    // In the same append, so that a crash cannot separate a version from its "superseded" notices.
     for notice in &notices {
         match add_notice(service, &snapshot, &maker, notice, &mut made) {
             Ok(()) => {}
             Err(error) if made.leaves.is_empty() => return Err(error),
-            // A failed notice must not block the version. Publishing it again retries the notice.
+            // A failed "superseded" notice must not block the version. Publishing it again retries the notice.
             Err(error) => {
                 tracing::warn!(%error, "holders of an earlier version cannot be notified");
                 let missed = planned.earlier.iter_mut().filter(|holders| holders.version == notice.held);
@@ -311,7 +311,6 @@ impl<'a> AppendPipeline<'a> {
             }
             let (sender, answer) = sync_channel(1);
             let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
-            // The receiver may be gone.
             appends.push(AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
             // Stays `Unavailable` if the writer stops without responding.
             let published =

@@ -216,7 +216,7 @@ impl Publisher {
         let service = self.clone();
         tokio::task::spawn_blocking(move || work(&service))
             .await
-            .map_err(|_| ServiceError::internal("publishing stopped"))?
+            .map_err(|_| ServiceError::internal("the publish task ended unexpectedly"))?
     }
 }
 

@@ -1,8 +1,8 @@
 //! Supersession of earlier versions by a new one.
 //!
 //! This hub stores a new version even if it has no recipient, and so stops serving the earlier one. A hub that holds an earlier
-//! version but may not receive the new one gets a notice: an empty version with the marking of the one that it holds. A notice is
-//! an ordinary object with its own decision, so all software releases understand it and auditors can replay it.
+//! version but may not receive the new one gets a "superseded" notice: an empty version with the marking of the one that it holds.
+//! A notice is an ordinary object with its own decision, so all software releases understand it and auditors can replay it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ pub(super) fn examine(
     order: &PublishParameters,
 ) -> Result<SupersessionPlan, PublishError> {
     if let Some(foreign) = &planned.foreign {
-        // A notice is a new version, which only the origin can create.
+        // A "superseded" notice is a new version, which only the origin can create.
         let keep = planned.plan.releases_nothing() && !foreign.is_stored;
         return Ok(SupersessionPlan { keep, ..SupersessionPlan::default() });
     }
@@ -90,7 +90,7 @@ pub(super) fn examine(
         if held == version {
             continue;
         }
-        // Number the notice just below the new version, so that its recipients can still receive that version later.
+        // Number the "superseded" notice just below the new version, so that its recipients can still receive that version later.
         let before = ObjectVersion(version.0 - 1);
         let notice_version = if before > held { before } else { version };
         let has_taken_version = notice_version == version && !hubs.is_disjoint(&recipients);
@@ -134,7 +134,7 @@ impl SupersessionPlan {
     }
 }
 
-/// Groups these hubs by the newest version that each was given, with the class of its container.
+/// Groups these hubs by the newest version that each was given, with the class of its top-level unit.
 fn newest_held(
     service: &Publisher,
     records: &[ObjectRecord],
@@ -191,7 +191,7 @@ fn plan_notice(
     Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
 }
 
-/// The marking of a notice, which makes it visible to exactly those who could read the earlier version.
+/// The marking of a "superseded" notice, which makes it visible to exactly those who could read the earlier version.
 fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
     let class = class.clone();
     Marking::stated(HandlingRules {
@@ -216,7 +216,7 @@ fn was_sent(service: &Publisher, uuid: &ObjectUuid, held: ObjectVersion, hubs: &
     Ok(service.store.publish_state(&notice_key(uuid, held, hubs))?.is_some())
 }
 
-/// The idempotency key of a notice. Holders of a version are notified once, however many later versions they miss.
+/// The idempotency key of a "superseded" notice. Holders of a version are notified once, however many later versions they miss.
 pub(super) fn notice_key(uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> PublishKey {
     PublishKey(domain::NATIVE.digest(&[b"superseded", &codec::encode(&(uuid, held, hubs))]))
 }

@@ -53,7 +53,7 @@ pub fn open_signs(parsed: &ParsedObject) -> &[Fingerprint] {
     open.unwrap_or_default()
 }
 
-/// Applies an answer to the document of a case; `parsed` is that document as it is marked for a release.
+/// Applies an answer to the document of a review case; `parsed` is that document as it is marked for a release.
 pub fn answer(
     queue: &ReviewQueue,
     format: &dyn Format,
@@ -171,7 +171,7 @@ pub enum AnswerError {
     #[error("no unit of this object needs an identifier role")]
     NotAsked,
     /// The object is not held for a suspected restriction.
-    #[error("no sign of restriction holds this object; `cresset review show` says which answer it needs")]
+    #[error("no restriction hint in text holds this object; `cresset review show` says which answer it needs")]
     NoSign,
     /// The document cannot be corrected.
     #[error(transparent)]

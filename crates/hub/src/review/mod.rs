@@ -69,13 +69,13 @@ pub struct ReceivedCase {
     /// The reason as text.
     #[n(2)]
     pub words: String,
-    /// When the case was opened.
+    /// When the review case was opened.
     #[n(3)]
     pub since: UnixSeconds,
 }
 
 impl ReviewQueueCase {
-    /// Encodes the case for the store.
+    /// Encodes the review case for the store.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
     }
@@ -85,7 +85,7 @@ impl ReviewQueueCase {
         codec::decode(bytes, CASE_BYTES_MAX)
     }
 
-    /// When the case was opened.
+    /// When the review case was opened.
     pub const fn since(&self) -> UnixSeconds {
         match self {
             Self::Received(case) => case.since,
@@ -102,7 +102,7 @@ impl ReviewQueueCase {
     }
 }
 
-/// All cases, oldest first. Unreadable entries are skipped.
+/// All review cases, oldest first. Unreadable entries are skipped.
 pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, ReviewQueueCase)>, StoreError> {
     let rows = queue.store.queues.list(Queue::Review, CASES_MAX)?;
     let read = |(number, entry): (QueueNumber, Vec<u8>)| match ReviewQueueCase::from_bytes(&entry) {
@@ -139,7 +139,7 @@ pub struct ReviewBacklog {
     pub oldest: Option<UnixSeconds>,
 }
 
-/// Counts the open cases.
+/// Counts the open review cases.
 pub fn waiting(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     let now = queue.log.now();
     let count = |mut all: ReviewBacklog, (_, case): (QueueNumber, ReviewQueueCase)| {
@@ -154,7 +154,7 @@ pub fn waiting(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     Ok(cases(queue)?.into_iter().fold(ReviewBacklog::default(), count))
 }
 
-/// The deadline of a case.
+/// The deadline of a review case.
 pub fn due(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
     UnixSeconds(case.since().0.saturating_add(queue.config.due))
 }

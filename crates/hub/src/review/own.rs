@@ -43,7 +43,7 @@ pub struct LocalReviewCase {
     /// To whom it was published.
     #[n(5)]
     pub order: PublishParameters,
-    /// When the case was opened; later versions do not reset it.
+    /// When the review case was opened; later versions do not reset it.
     #[n(6)]
     pub since: UnixSeconds,
     /// What the operator has overridden in the document so far.
@@ -67,7 +67,7 @@ pub struct RuleQuestion {
 }
 
 impl LocalReviewCase {
-    /// Whether the case is an operator's file that is held because of its MISP distribution.
+    /// Whether the review case is an operator's file that is held because of its MISP distribution.
     pub fn asks_distribution(&self) -> bool {
         self.questions.iter().any(|question| question.rule == DISTRIBUTION)
     }
@@ -96,7 +96,7 @@ pub(crate) fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: Object
     Ok(queue.store.cursors.number(&settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
 }
 
-/// The open case of an object, if any. The cursor is only a hint and may be stale.
+/// The open review case of an object, if any. The cursor is only a hint and may be stale.
 fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, LocalReviewCase)>, StoreError> {
     let Some(number) = queue.store.cursors.number(&open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
     let entry = queue.store.queues.entry(Queue::Review, number)?;
@@ -127,12 +127,12 @@ pub struct ResolvedCases(Vec<ResolvedCase>);
 struct ResolvedCase {
     uuid: ObjectUuid,
     number: QueueNumber,
-    /// The case's version, if a later version resolves it.
+    /// The review case's version, if a later version resolves it.
     version: Option<ObjectVersion>,
 }
 
 impl ResolvedCases {
-    /// Closes the cases, except those of refused objects.
+    /// Closes the review cases, except those of refused objects.
     pub fn clear(self, queue: &ReviewQueue, refused: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
         let mut numbers = Vec::new();
         for answered in self.0.into_iter().filter(|answered| !refused.contains(&answered.uuid)) {
@@ -145,7 +145,7 @@ impl ResolvedCases {
     }
 }
 
-/// Opens cases for the objects of a document, and returns the cases that the document settles.
+/// Opens review cases for the objects of a document, and returns the cases that the document settles.
 pub fn note(
     queue: &ReviewQueue,
     native: &[u8],
@@ -265,7 +265,7 @@ pub struct ReviewCandidate<'a> {
     pub distribution: Option<u8>,
 }
 
-/// Why a case could not be added to the queue.
+/// Why a review case could not be added to the queue.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenCaseError {
     /// The document cannot be split into its objects.

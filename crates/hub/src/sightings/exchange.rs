@@ -203,7 +203,7 @@ impl SightingRoutes {
             SightingReporter::Hub { .. } => return None,
         };
         let snapshot = service.membership.snapshot();
-        // The reporter is included, since leaving it out would cost a separate audience key.
+        // Also send it back to the reporting hub, because a different set of recipients would need another encryption key.
         let hears = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
         let audience =
             SightingAudience { hubs: hubs.iter().filter(hears).copied().collect(), exercise: marking.exercise };

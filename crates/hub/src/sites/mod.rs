@@ -134,7 +134,6 @@ impl SiteDeclarationService {
             if let Err(error) = block_in_place(|| self.publisher.benign.reload_declarations()) {
                 tracing::warn!(%error, "cannot read the declared sites");
             }
-            // The sender is the catalog, which lives as long as this service.
             let _ = changes.changed().await;
             tokio::time::sleep(RELOAD_PAUSE).await;
         }

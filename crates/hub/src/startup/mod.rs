@@ -70,7 +70,7 @@ use credentials::HubCredentials;
 const DAY_S: u64 = 86_400;
 /// Capacity of the channel to the announcer; the writer thread blocks when it is full.
 const WRITER_EVENTS_MAX: usize = 1_024;
-/// Capacity of the channel for notes of deliveries. Excess notes are dropped, since heads are compared anyway.
+/// Capacity of the channel for checkpoints that arrive with direct deliveries. Excess ones are dropped; regular sync covers them.
 const SEEN_NOTES_MAX: usize = 64;
 /// How long the start waits for the data key check; in a large store it continues in the background.
 const KEY_CHECK_WAIT: Duration = Duration::from_secs(2);

@@ -68,7 +68,7 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
     if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
     } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
-        // The database may predate this generation: what the previous one queued is published again, not signed here.
+        // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
         if let Some(before) =
             manifest.value().prologue.as_ref().filter(|_| !matches!(pull::is_wanted(lifecycle), Ok(true)))
         {
@@ -93,7 +93,7 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
     if is_new { open_log(lifecycle, manifest) } else { Ok(()) }
 }
 
-/// Closes the previous generation where the new one says, if this disk has it.
+/// Closes the previous log generation where the new one says, if this disk has it.
 fn close(lifecycle: &LifecycleService, before: &PreviousGeneration) -> Result<(), StartError> {
     match lifecycle.store.close_generation(&before.log, before.size) {
         Ok(cut) => {

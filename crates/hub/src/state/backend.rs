@@ -35,7 +35,7 @@ impl StorageBackend {
         self.folder("national", config.data_dir.join("national"))
     }
 
-    /// The files beside the fence.
+    /// The directory of the anti-rollback fence, with the erasure ledger and the counter that detects a restore.
     pub fn fence(&self, config: &HubConfig) -> StateDirectory {
         self.folder("fence", config.fence_dir())
     }

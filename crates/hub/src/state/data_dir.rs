@@ -1,6 +1,6 @@
 //! The small files of a hub: consortium id, roster chain, certificates, log manifest, wrapped encryption keys.
 //!
-//! Written by enrolment, read at start. Every write is atomic and synced; secrets are wrapped by the token first.
+//! Written by enrolment, read at start. Every write is atomic and synced; secrets are wrapped by the HSM token first.
 
 use std::path::{Path, PathBuf};
 
@@ -97,7 +97,7 @@ impl DataDir {
         &self.software_keys
     }
 
-    /// The directory of the fence and the journal on this machine.
+    /// The directory of the anti-rollback fence and the journal on this machine.
     pub fn fence_dir(&self) -> &Path {
         &self.fence_dir
     }
@@ -238,12 +238,12 @@ impl DataDir {
         Ok(bytes.map(|bytes| LogManifest::decode(&bytes)).transpose()?)
     }
 
-    /// Stores the manifest of a next generation beside earlier requests, since the officers may list any of them.
+    /// Stores the manifest of a next log generation beside earlier requests, since the officers may list any of them.
     pub(crate) fn add_next_manifest(&self, manifest: &Canonical<LogManifest>) -> Result<(), DataDirError> {
         self.keys.write(&next_manifest_name(&LogManifest::log_id(manifest)), manifest.bytes())
     }
 
-    /// Whether a next generation was asked for that the officers have not listed.
+    /// Whether a next log generation was asked for that the officers have not listed.
     pub(crate) fn awaits_next_generation(&self) -> Result<bool, DataDirError> {
         Ok(!self.next_manifest_names()?.is_empty())
     }
@@ -254,7 +254,7 @@ impl DataDir {
         Ok(names)
     }
 
-    /// Switches to the next generation. The previous manifest is kept under its generation number.
+    /// Switches to the next log generation. The previous manifest is kept under its generation number.
     pub(crate) fn adopt_next_manifest(&self, next: &Canonical<LogManifest>) -> Result<(), DataDirError> {
         let before = self.manifest()?;
         if before.bytes() != next.bytes() {
@@ -268,17 +268,17 @@ impl DataDir {
         others.chain([adopted.clone()]).try_for_each(|name| self.keys.remove(&name))
     }
 
-    /// Whether this generation was ever signed. If so, an empty database has lost it.
+    /// Whether this log generation was ever signed. If so, an empty database has lost it.
     pub(crate) fn log_has_begun(&self, origin: &Origin) -> Result<bool, DataDirError> {
         self.keys.has(&begun_name(origin))
     }
 
-    /// Notes that a generation has its first signature.
+    /// Notes that a log generation has its first signature.
     pub fn mark_log_begun(&self, origin: &Origin) -> Result<(), DataDirError> {
         if self.log_has_begun(origin)? { Ok(()) } else { self.keys.write(&begun_name(origin), b"") }
     }
 
-    /// Wraps an encryption key under the token's wrapping key and keeps it.
+    /// Wraps an encryption key under the HSM token's wrapping key and keeps it.
     pub fn add_encryption_key(
         &self,
         keys: &dyn KeyStore,
@@ -368,7 +368,7 @@ impl DataDir {
         Ok(codec::decode(&documents.map_err(damaged)?, GROUPS_BYTES_MAX)?)
     }
 
-    /// Keeps the group documents that this hub can read, under a key that the token wraps.
+    /// Keeps the group documents that this hub can read, under a key that the HSM token wraps.
     pub(crate) fn set_group_documents(
         &self,
         keys: &dyn KeyStore,
@@ -386,7 +386,7 @@ impl DataDir {
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct StoredGroupDocuments {
-    /// Data key, wrapped by the token.
+    /// Data key, wrapped by the HSM token.
     #[cbor(n(0), with = "minicbor::bytes")]
     key: Vec<u8>,
     /// The documents, encrypted with the data key.
@@ -394,7 +394,7 @@ struct StoredGroupDocuments {
     documents: Vec<u8>,
 }
 
-/// The token key under which everything secret at rest is wrapped.
+/// The HSM token key under which everything secret at rest is wrapped.
 pub fn wrapping_key() -> Result<KeyName, KeyStoreError> {
     KeyName::new("wrap")
 }

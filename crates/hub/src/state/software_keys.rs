@@ -1,5 +1,5 @@
-//! The ML-DSA keys of a token without ML-DSA. They are files wrapped by the token, and would be lost with the disk, so backups, the
-//! recovery file and its supplements each hold a snapshot.
+//! The ML-DSA keys of a token without ML-DSA. They are files wrapped by the HSM token, and would be lost with the disk, so backups,
+//! the recovery file and its supplements each hold a snapshot.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -25,7 +25,7 @@ const KEY_FILE_BYTES_MAX: usize = 4 << 10;
 #[derive(Clone, Debug)]
 pub struct SoftwareKeys(Vec<(&'static str, PathBuf)>);
 
-/// All wrapped key files at one time. Only the token can use them.
+/// All wrapped key files at one time. Only the HSM token can use them.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct KeySnapshot {

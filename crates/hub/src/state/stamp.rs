@@ -1,7 +1,7 @@
 //! Detects that PostgreSQL was restored from a backup.
 //!
-//! The writer increments a counter in the database, and then in the fence directory on its own disk. A database with a lower
-//! counter was restored. The lease epoch cannot show that, because a backup usually has the last writer's epoch.
+//! The writer increments a counter in the database, and then in the anti-rollback fence directory on its own disk. A database with
+//! a lower counter was restored. The lease epoch cannot show that, because a backup usually has the last writer's epoch.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl RestoreDetector {
         loop {
             tokio::time::sleep(PERIOD).await;
             if let Err(error) = tokio::task::block_in_place(|| self.raise(clock())) {
-                tracing::warn!(%error, "cannot write the writer's stamp; a restore of the database may be missed");
+                tracing::warn!(%error, "cannot write the restore-detection counter; a restore of the database may be missed");
             }
         }
     }
@@ -57,7 +57,7 @@ impl RestoreDetector {
 fn read(folder: &StateDirectory) -> Result<u64, DataDirError> {
     let Some(bytes) = folder.read_optional(FILE, FILE_BYTES_MAX)? else { return Ok(0) };
     codec::decode(&bytes, FILE_BYTES_MAX)
-        .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a writer's stamp" })
+        .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a restore-detection counter" })
 }
 
 #[cfg(test)]

@@ -174,7 +174,7 @@ impl DataSubjectService {
             drop(view);
             let revised = revise::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
             match needle.is_in_document(&revised.document) {
-                true => Err(ServiceError::usage("the value is in a part of it that cannot be changed here")),
+                true => Err(ServiceError::usage("the value is in a part of the object that this hub cannot edit")),
                 false => Ok(Some(revised)),
             }
         };

@@ -1,8 +1,8 @@
 //! Other hubs' versions that were erased here for a data subject.
 //!
 //! Only a private statement records such an erasure, and peers cannot return that after a restore. So the versions are also listed
-//! in a file in the fence directory, which a restore does not touch. On PostgreSQL that file is in the database, so each writer
-//! keeps a copy on its own disk.
+//! in a file in the anti-rollback fence directory, which a restore does not touch. On PostgreSQL that file is in the database, so
+//! each writer keeps a copy on its own disk.
 
 use std::collections::BTreeSet;
 

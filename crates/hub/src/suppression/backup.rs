@@ -17,8 +17,8 @@ pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceErr
     add(&SuppressionFile::new(directory), entries).map_err(ServiceError::internal)
 }
 
-/// Merges a backup directory's list into the copy in the fence directory, which the hub reads at its next start. If the list is
-/// damaged, the entries before the damage are still added.
+/// Merges a backup directory's list into the copy in the anti-rollback fence directory, which the hub reads at its next start. If
+/// the list is damaged, the entries before the damage are still added.
 pub fn learn_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
     let copy = SuppressionFile::new(directory);
     let (entries, is_intact) = copy.read();

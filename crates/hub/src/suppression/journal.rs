@@ -1,4 +1,4 @@
-//! The copy of the suppression list in the fence directory, which a restore does not touch.
+//! The copy of the suppression list in the anti-rollback fence directory, which a restore does not touch.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};

@@ -7,7 +7,7 @@ use aws_lc_rs::hmac;
 /// A truncated MAC. Nobody without the key can search for a collision, so 64 bits suffice.
 pub(crate) type KeyedDigest = u64;
 
-/// Computes keyed digests, which reveal nothing without access to the token.
+/// Computes keyed digests, which reveal nothing without access to the HSM token.
 #[derive(Clone)]
 pub(crate) struct SuppressionKey {
     mac: hmac::Key,

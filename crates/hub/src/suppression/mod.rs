@@ -1,7 +1,7 @@
 //! The suppression list: keyed digests of erased values and withdrawn objects, which keep them from being published again.
 //!
-//! The list is stored in the database, for backups, and in the fence directory, so that a restore does not roll it back. A backup
-//! directory has a copy as of its newest backup, for a restore on another machine.
+//! The list is stored in the database, for backups, and in the anti-rollback fence directory, so that a restore does not roll it
+//! back. A backup directory has a copy as of its newest backup, for a restore on another machine.
 
 mod backup;
 mod entry;

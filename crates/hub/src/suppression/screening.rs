@@ -197,7 +197,7 @@ impl SuppressionScreener<'_> {
             let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
             let may_be_copy = is_same || (shared > 0 && (withdrawn.is_personal() || !is_stated));
             if withdrawn.is_newest && may_be_copy && shared == withdrawn.content.len() {
-                // Only a new version of the same object can be corrected by its title alone.
+                // Changing only the title counts as a correction for a new version of the same object, but not for another object.
                 let rest = || withdrawn.details.iter().chain(withdrawn.title.as_ref().filter(|_| is_same));
                 let details = details.get_or_insert_with(|| self.details(schema, object));
                 if rest().all(|digest| details.contains(digest)) {

@@ -46,13 +46,13 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
             WriterEvent::Unaccounted { head } => {
                 tracing::error!(
                     size = head.size.0,
-                    "the fence names a head of this log that neither the disk nor the peers hold; nothing is signed until a hub shows its leaves, or two operators open the gate"
+                    "the anti-rollback fence records a checkpoint that neither the disk nor any peer has; nothing is signed until a hub supplies its entries, or two operators run `cresset gate open`"
                 );
                 sync.log.state.set(LogStatus::Unaccounted { size: head.size });
             }
             WriterEvent::Halted => {
                 tracing::error!(
-                    "another process moved the fence, or this log signed two histories; nothing is signed any more"
+                    "another process changed the anti-rollback fence, or this log signed two histories; nothing is signed any more"
                 )
             }
             // The key store already logs when a token disconnects and reconnects. This event repeats twice a second in between.

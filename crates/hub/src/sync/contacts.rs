@@ -34,11 +34,11 @@ const SENT: &str = "contacts/sent";
 const SENT_BYTES_MAX: usize = 64 << 10;
 /// Above this many recorded envelopes, those that were never written are pruned. Each failed attempt adds some.
 const ENVELOPES_UNASKED_MAX: usize = 256;
-/// How often to check, without a notification, whether a hub lacks this hub's card.
+/// How often to check, without a notification, whether a hub lacks this hub's contact card.
 const LOOK_PERIOD: Duration = Duration::from_secs(60);
-/// A card is resent after this time, so that a hub that lost its disk gets it back.
+/// A contact card is resent after this time, so that a hub that lost its disk gets it back.
 const RESEND_SECONDS: u64 = 30 * 86_400;
-/// A card that is not resent within this time is destroyed, so that a removed hub forgets it without being told.
+/// A contact card that is not resent within this time is destroyed, so that a removed hub forgets it without being told.
 const CARD_LIFE_SECONDS: u64 = 2 * RESEND_SECONDS;
 /// Hubs that share one envelope. Each stanza is as long as a short card, and every recipient gets all of them.
 const HUBS_PER_ENVELOPE: usize = 16;
@@ -46,7 +46,7 @@ const HUBS_PER_ENVELOPE: usize = 16;
 #[derive(Clone, Default, Encode, Decode)]
 #[cbor(map)]
 struct ContactCardDeliveryState {
-    /// When the card was issued.
+    /// When the contact card was issued.
     #[n(0)]
     issued: UnixSeconds,
     #[n(1)]
@@ -54,12 +54,12 @@ struct ContactCardDeliveryState {
     /// Its envelopes, which this hub destroys with the next card.
     #[n(2)]
     envelopes: Vec<HeaderDigest>,
-    /// The log that has the envelopes' leaves. A new generation sends the card again.
+    /// The log that has the envelopes' leaves. A new generation sends the contact card again.
     #[n(3)]
     log: Option<LogId>,
 }
 
-/// Sends this hub's card to whoever lacks it, and destroys those of hubs that have left, for as long as the node runs.
+/// Sends this hub's contact card to whoever lacks it, and destroys those of hubs that have left, for as long as the node runs.
 pub async fn run(sync: Arc<Replicator>) {
     let mut changes = sync.membership.changes();
     loop {
@@ -78,11 +78,11 @@ pub async fn run(sync: Arc<Replicator>) {
     }
 }
 
-/// Replaces this hub's card and has it sent.
+/// Replaces this hub's contact card and has it sent.
 pub fn state(sync: &Replicator, card: &[u8]) -> Result<(), StoreError> {
     let now = sync.log.now();
     let last = own(sync)?.map_or(UnixSeconds(0), |held| held.issued).max(sent(sync)?.issued);
-    // A card dated in the future must not block later ones.
+    // A contact card dated in the future must not block later ones.
     let last = if is_after(last, now) { UnixSeconds(0) } else { last };
     sync.store.put_contacts(&sync.me, UnixSeconds(now.0.max(last.0.saturating_add(1))), now, card)?;
     sync.contacts.notify_one();
@@ -97,7 +97,7 @@ pub fn waiting(sync: &Replicator) -> Result<usize, StoreError> {
     Ok(recipients(&sync.membership.snapshot(), &sync.me).iter().filter(|hub| lacks(hub)).count())
 }
 
-/// Whether a card is dated in the future, beyond clock skew.
+/// Whether a contact card is dated in the future, beyond clock skew.
 fn is_after(issued: UnixSeconds, now: UnixSeconds) -> bool {
     issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)
 }
@@ -106,13 +106,13 @@ fn own(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError> {
     Ok(sync.store.contacts()?.into_iter().find(|held| held.hub == sync.me))
 }
 
-/// The hubs that receive this hub's card: all other active hubs that are not suspended or blocked.
+/// The hubs that receive this hub's contact card: all other active hubs that are not suspended or blocked.
 fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<HubId> {
     let active = snapshot.active().into_iter().map(|hub| hub.id);
     active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
 }
 
-/// Destroys the cards of hubs that left or fell silent, and all other hubs' cards if this one left.
+/// Destroys the contact cards of hubs that left or fell silent, and all other hubs' cards if this one left.
 fn erase_stale_cards(sync: &Replicator) -> Result<(), ContactsError> {
     let roster = sync.membership.snapshot().roster.clone();
     let belongs = |hub: &HubId| roster.hub(hub).is_some_and(|hub| hub.status.in_standing());
@@ -193,7 +193,7 @@ fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreE
     Ok(())
 }
 
-/// Builds the PRIVATE leaf for a card, with one delivery per hub.
+/// Builds the PRIVATE leaf for a contact card, with one delivery per hub.
 fn leaf(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,

@@ -56,7 +56,7 @@ pub async fn run(sync: Arc<Replicator>) {
             }
         }
         connected.clone_from(&hubs);
-        // The first to connect may be one that lost its rights while this hub was down.
+        // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
         let hubs = hubs.into_iter().filter(|hub| nobody_tells || sync.membership.is_confirmed_beside(hub));
         // One task per hub, so that a stalled peer does not block the others.
         for hub in hubs {
@@ -104,7 +104,7 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
     if queued.is_empty() {
         return Ok(Vec::new());
     }
-    // Leaves of an earlier generation may be misjudged, which changes only their order.
+    // Urgency may be misread for entries of an earlier log generation, which affects only the delivery order.
     let size = sync.store.logs.log_size(&sync.log.id)?;
     let indexes = queued.iter().filter_map(|(_, delivery)| delivery.index).filter(|index| index.0 < size.0);
     let indexes = Vec::from_iter(indexes.collect::<BTreeSet<_>>());
@@ -164,7 +164,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
     None
 }
 
-/// Leaf, header, newest note and proof of a queued delivery; `None` before the leaf is under a signed checkpoint.
+/// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
 fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
     let Some(index) = queued.index else { return Ok(None) };
     let Some((log, leaf, digest)) = find_leaf(sync, index, &queued.body) else { return Ok(None) };
@@ -222,7 +222,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         _ => RequestRejection::DoesNotVerify,
     })?;
     let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| RequestRejection::DoesNotVerify)?;
-    // This may be the only copy of the note, so compare it like any other head.
+    // The sender may have shown this checkpoint to nobody else, so check it for a fork too.
     let _ = sync.notes.try_send((from, head.log, head.note.clone()));
     let tree = &checkpoint.checkpoint;
     if !header_fits || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err() {
@@ -256,7 +256,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         Ok(IngestOutcome::NotForUs) => {
             let (digest, kept) = kept.ok_or(RequestRejection::NotAllowed)?;
             sync.store.envelopes.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {
-                tracing::error!(%error, "another hub's opening backup cannot be stored");
+                tracing::error!(%error, "cannot store another hub's backup of its private log records");
                 RequestRejection::Failed
             })
         }

@@ -1,5 +1,5 @@
-//! The start-up check: asks peers for their head of the local log before the writer may sign, and afterwards to detect
-//! a second node with the same keys.
+//! The start-up check: asks peers for their tree head of the local log before the writer may sign, and afterwards to detect a
+//! second node with the same keys.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -112,7 +112,7 @@ pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
     }
 }
 
-/// Asks a peer for its newest head of this log and reports it. A missing response proves nothing.
+/// Asks a peer for its newest tree head of this log and reports it. A missing response proves nothing.
 async fn ask_briefly(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, head_at(sync, hub)).await {
         Ok(Ok(Some(head))) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
@@ -122,7 +122,7 @@ async fn ask_briefly(sync: &Replicator, hub: HubId) {
     }
 }
 
-/// A peer's newest head of this log, both signatures verified; `None` if it has none.
+/// A peer's newest tree head of this log, both signatures verified; `None` if it has none.
 pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<SignedCheckpoint>, RequestError> {
     match sync.network.request_checkpoint(hub, sync.log.id).await {
         Ok(head) => {
@@ -130,7 +130,7 @@ pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<Sign
             if verified.is_none() {
                 tracing::warn!(%hub, "a peer's head of this log does not verify");
             }
-            // An invalid head is an error. It must not count as "the peer has nothing".
+            // An invalid tree head is an error. It must not count as "the peer has nothing".
             verified.map(Some).ok_or(RequestError::UnexpectedAnswer)
         }
         Err(RequestError::Refused(RequestRejection::NotFound)) => Ok(None),
@@ -138,7 +138,7 @@ pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<Sign
     }
 }
 
-/// Reports a verified head. A smaller one than this disk has signed must be a prefix of what is on disk.
+/// Reports a verified tree head. A smaller one than this disk has signed must be a prefix of what is on disk.
 pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoint) {
     if is_backdated(sync, head) {
         return tracing::error!(hub = %from, "somebody signs this log with keys that were replaced; they were stolen");
@@ -149,7 +149,7 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
     }
 }
 
-/// Compares a peer's head with the local log. Only signed leaves can be contradicted, since later ones were never released.
+/// Compares a peer's tree head with the local log. Only signed leaves can be contradicted, since later ones were never released.
 fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
     let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
     let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
@@ -166,7 +166,7 @@ fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
     (!is_backdated(sync, &head)).then_some(head)
 }
 
-/// Whether a head extends the log under keys that this hub has replaced, which means that they were stolen.
+/// Whether a tree head extends the log under keys that this hub has replaced, which means that they were stolen.
 fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
     let directory = sync.membership.snapshot().directory.clone();
     let signed = sync.store.logs.head(&sync.log.id).ok().flatten();

@@ -1,4 +1,4 @@
-//! The heartbeat's leaves: HEADS over all other logs, and the slot leaf with this hub's statements.
+//! Writes the periodic log entries: HEADS, which witnesses all other logs, and the time-slot leaf with this hub's receipts.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ const LAST_SLOT: &str = "pulse/last-slot";
 /// The most heartbeat leaves that may wait for the writer.
 const OVERDUE_MAX: usize = 16;
 const ENTRIES_PER_READ: u64 = 1_024;
-/// Seed and CBOR heads around a slot's statements.
+/// Bytes reserved for the seed and the CBOR headers in a time slot's audit record.
 const AUDIT_FRAMING_BYTES: usize = 256;
 
 /// Writes the heartbeat's leaves.
@@ -46,7 +46,7 @@ pub struct HeartbeatWriter {
     named: Mutex<LoggedHeads>,
 }
 
-/// The heads recorded by the HEADS leaves in a prefix of the local log.
+/// The tree heads recorded by the HEADS leaves in a prefix of the local log.
 #[derive(Clone, Default)]
 struct LoggedHeads {
     table: HeadsTable,
@@ -133,9 +133,9 @@ impl HeartbeatWriter {
         }
     }
 
-    /// Writes a HEADS leaf with the heads that moved since the last one, or returns true if it has more to read first.
+    /// Writes a HEADS leaf with the tree heads that moved since the last one, or returns true if it has more to read first.
     fn heads(&self) -> Result<bool, HeartbeatError> {
-        // The binding depends on the previous HEADS leaf, which must be sequenced first.
+        // Each HEADS leaf builds on the previous one, so wait until that has its place in the log.
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
         }
@@ -150,7 +150,7 @@ impl HeartbeatWriter {
         for record in self.sync.store.logs.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
             let size = self.sync.store.logs.log_size(&record.id)?;
             let head = self.sync.store.logs.head(&record.id)?.filter(|head| head.head.size == size);
-            // A frozen log is not confirmed further.
+            // Stop witnessing a log once it has forked.
             let head = head.filter(|_| matches!(self.sync.store.logs.frozen_at(&record.id), Ok(None)));
             heads.extend(head.map(|head| LogHead { log: record.id, size: head.head.size, root: head.head.root }));
         }
@@ -170,8 +170,8 @@ impl HeartbeatWriter {
         }
     }
 
-    /// Writes the slot leaf, with this hub's statements about others' leaves, padding, and the opening backup. If the openings do
-    /// not fit in one backup, further leaves of the same slot follow.
+    /// Writes the time-slot leaf, with this hub's statements about others' leaves, padding, and the commitment opening backup. If
+    /// the openings do not fit in one backup, further leaves of the same slot follow.
     pub fn slot(&self, start: UnixSeconds) -> Result<(), HeartbeatError> {
         while self.slot_leaf(start)? {}
         Ok(())
@@ -185,7 +185,7 @@ impl HeartbeatWriter {
         let seed = Blinding::new(random_bytes()?);
         let slot = Slot::build(start, &seed, statements.clone())?;
         let share = codec::encode(&slot.share(Suite::Hybrid2026));
-        // The auditor rebuilds the slot from the audit part. Each owner gets only its own statements, with inclusion paths.
+        // The auditor gets all of the time slot's receipts. Other hubs get only those about their objects, with inclusion proofs.
         let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
         let backup = opening_backup::next(&self.sync.log, &record.opening)?;
         let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
@@ -212,7 +212,7 @@ fn random_fraction_of(whole: Duration) -> Duration {
     whole * random_bytes::<1>().map_or(u32::from(u8::MAX), |[byte]| u32::from(byte)) / u32::from(u8::MAX)
 }
 
-/// The first statements that fit one slot's audit part; the others wait for the next leaf.
+/// The first queued receipts and other statements that fit into one time-slot leaf's audit record; the rest wait.
 fn fitting(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
     let mut total = AUDIT_FRAMING_BYTES;
     queued.retain(|(_, bytes)| {
@@ -237,8 +237,8 @@ pub enum HeartbeatError {
     /// The writer did not accept the leaf.
     #[error("the log writer returned {0}")]
     NotWritten(String),
-    /// The opening backup cannot be made.
-    #[error("cannot create the opening backup")]
+    /// The commitment opening backup cannot be made.
+    #[error("cannot back up the log's private commitment openings")]
     Backup(#[from] OpeningBackupError),
     /// The slot cannot be built from the statements.
     #[error(transparent)]

@@ -192,7 +192,7 @@ impl ReplicationTask {
         Ok(())
     }
 
-    /// A log becomes known with its first leaf, whose public opening holds the manifest.
+    /// Registers another hub's log when its first leaf arrives, which carries the log's manifest.
     fn register(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
         let directory = self.sync.membership.snapshot().directory.clone();
         let (0, Some(known), Some(genesis)) = (commit.first.0, directory.log(&commit.log), commit.entries.first())
@@ -272,7 +272,7 @@ impl ReplicationTask {
         let arrived = self.arrived.clone();
         tokio::spawn(async move {
             let path = network.request_path(hub, request).await;
-            let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "a peer has another history")).ok();
+            let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "peer gave no Merkle path")).ok();
             let _ =
                 arrived.send(SyncEngineInput::Path { from: hub, log: request.log, index: request.index, path }).await;
         });

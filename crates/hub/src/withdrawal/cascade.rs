@@ -38,7 +38,6 @@ pub async fn withdraw_derived(service: Arc<Withdrawals>) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 tokio::select! {
-                    // Cannot fail: the catalog owns the sender and lives as long as this service.
                     _ = changes.changed() => {}
                     () = service.cascading.notified() => {}
                 }

@@ -12,7 +12,7 @@ use super::{Class, Withdrawals, rows};
 use crate::log::erasures::version_at;
 
 const CASE: &str = "withdrawal/case/";
-/// Key prefix for the cases with data still to be destroyed.
+/// Key prefix for the withdrawal cases with data still to be destroyed.
 const OPEN: &str = "withdrawal/open/";
 
 /// A withdrawn view, or this hub's own copy of a withdrawn version.
@@ -70,18 +70,18 @@ pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool
 }
 
 impl Withdrawals {
-    /// All cases.
+    /// All withdrawal cases.
     pub fn cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         rows::all(&self.store, CASE)
     }
 
-    /// The cases in which something is still to be destroyed.
+    /// The withdrawal cases in which something is still to be destroyed.
     pub fn open_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         let names = self.store.cursors.cursor_names(OPEN)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{CASE}{name}")).transpose()).collect()
     }
 
-    /// The cases of an object's stored versions, oldest version first.
+    /// The withdrawal cases of an object's stored versions, oldest version first.
     pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<WithdrawalCase>, StoreError> {
         let case = |record: &ObjectRecord| {
             WithdrawalCase::get(&self.store, &record.object.log, record.object.index).transpose()
@@ -104,7 +104,7 @@ impl Withdrawals {
         Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
     }
 
-    /// The status of the copy in a case.
+    /// The status of the copy in a withdrawal case.
     pub fn state(&self, case: &WithdrawalCase) -> Result<Receipt, StoreError> {
         let Some(object) = &case.object else { return Ok(Receipt::NoCopy) };
         if let Some(at) = case.destroyed {

@@ -1,4 +1,4 @@
-//! The class of a withdrawal, which decides what becomes of the copies.
+//! The class of a withdrawal: its reason (such as an error or personal data), which decides what recipients do with their copies.
 
 pub use cresset_protocol::log::leaf::WithdrawReason as Class;
 

@@ -136,7 +136,7 @@ impl Withdrawals {
     }
 
     fn erase_leaf(&self, target: &LeafRef, cause: EraseCause, erased: UnixSeconds) -> Result<NewLeaf, ServiceError> {
-        // The opening stays: it holds no content, and without it the audit would be incomplete.
+        // Keep the commitment opening: it holds no object content, and auditors need it.
         let share = PublicShare::Erase(EraseShare {
             kind: KindTag,
             suite: Suite::Hybrid2026,
@@ -223,7 +223,7 @@ impl Withdrawals {
         Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
     }
 
-    /// Closes cases, and records the time of destruction where one is given.
+    /// Closes withdrawal cases, and records the time of destruction where one is given.
     fn close(&self, cases: Vec<(WithdrawalCase, Option<UnixSeconds>)>) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let mut update = WithdrawalBatch::default();

@@ -1,4 +1,4 @@
-//! Detects the withdrawal of a directly delivered view. Its leaf is PRIVATE, with a binding derived from the view's opening.
+//! Detects withdrawals of directly delivered objects. Their PRIVATE log entries carry a tag (binding) that recipients can compute.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Binding, LeafIndex, LogId};

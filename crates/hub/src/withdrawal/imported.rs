@@ -55,7 +55,7 @@ impl Withdrawals {
         if views.is_empty() {
             return Ok(());
         }
-        let reason = "a later version does not go to all who have this one";
+        let reason = "some recipients of this version may not receive the newer one";
         let order = LocalWithdrawalRequest::new(*uuid, Class::Error, reason, BY_TRANSFER);
         self.withdraw_views(&order, &views, &[]).map(drop)
     }
@@ -76,7 +76,7 @@ pub(crate) fn drop_reimported_copies(store: &Store, new: &ObjectRecord) -> Resul
     }
     let mut update = WithdrawalBatch::default();
     for old in others.iter().filter(|record| record.standing == ObjectStatus::Withdrawn).map(|record| record.object) {
-        // Without a case, this hub destroyed the copy for reasons of its own.
+        // No withdrawal record means that this hub destroyed the copy on its own initiative, not at the owner's request.
         let case = WithdrawalCase::get(store, &old.log, old.index)?;
         if case.is_some_and(|case| allows_reimport(case.class.0)) && (old.log != new.log || old.index < new.index) {
             update.standings.push((old, ObjectStatus::Dropped));

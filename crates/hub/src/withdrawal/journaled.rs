@@ -121,7 +121,7 @@ impl Withdrawals {
         let Some(stored) = self.hide_copies(name)? else { return Ok(()) };
         let order = stored.order();
         let mut views = self.not_yet_withdrawn(&order, stored.views)?;
-        // A view that was never signed is lost too, and another leaf may have its index.
+        // Skip views whose log entries were lost unsigned in the restore; other entries may now have their indexes.
         views.retain(|ReleasedView { leaf, .. }| {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
         });

@@ -152,7 +152,7 @@ impl Withdrawals {
         Ok(is_signed)
     }
 
-    /// Appends a leaf for each view. Returns whether they are signed; `None` without views.
+    /// Appends a leaf for each per-recipient view. Returns whether they are signed; `None` without views.
     pub(super) fn log_withdrawal(
         &self,
         order: &LocalWithdrawalRequest,
@@ -238,7 +238,7 @@ impl Withdrawals {
         self.open_cases_for(self.log.me, 0, unknown)
     }
 
-    /// Hides the local copies up to the newest version of these withdrawn views.
+    /// Hides the local copies up to the newest version of these withdrawn per-recipient views.
     pub(super) fn hide_covered(
         &self,
         order: &LocalWithdrawalRequest,

@@ -42,7 +42,7 @@ pub struct WithdrawalRecord {
     /// When it was requested.
     #[n(4)]
     pub at: UnixSeconds,
-    /// The withdrawn views by leaf hash, each with its class.
+    /// The withdrawn per-recipient views by leaf hash, each with its class.
     #[n(5)]
     views: BTreeMap<NodeHash, (ReleasedView, WithdrawCode)>,
     /// The latest report from each hub.
@@ -85,7 +85,7 @@ impl WithdrawalRecord {
         self.views.values().map(|(view, _)| view.version).collect::<BTreeSet<_>>().len()
     }
 
-    /// Whether a hub was given one of the withdrawn views.
+    /// Whether a hub was given one of the withdrawn per-recipient views.
     pub fn was_given_to(&self, hub: &HubId) -> bool {
         self.views.values().any(|(view, _)| view.hubs.contains(hub))
     }
@@ -95,7 +95,7 @@ impl WithdrawalRecord {
         self.views.values().any(|(view, _)| view.is_release_lost)
     }
 
-    /// The withdrawn views that a hub may hold or relay. It must not learn of direct views for others.
+    /// The withdrawn per-recipient views that a hub may hold or relay. It must not learn of direct views for others.
     pub fn views_for(&self, hub: &HubId) -> Vec<(LogId, LeafIndex)> {
         let views = self.views.values().filter(|(view, _)| !view.is_direct || view.hubs.contains(hub));
         views.map(|(view, _)| (view.leaf.log, view.leaf.index)).collect()

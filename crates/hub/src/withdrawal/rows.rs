@@ -15,7 +15,7 @@ pub(super) fn all<T: for<'b> Decode<'b, ()>>(store: &Store, prefix: &str) -> Res
     names.iter().filter_map(|name| get(store, &format!("{prefix}{name}")).transpose()).collect()
 }
 
-/// A row to write, for [`WithdrawalBatch::cursors`](cresset_provenance::withdrawal::WithdrawalBatch::cursors).
+/// Encodes a row for [`WithdrawalBatch::cursors`](cresset_provenance::withdrawal::WithdrawalBatch::cursors).
 pub(super) fn put(name: String, value: &impl Encode<()>) -> (String, Option<Vec<u8>>) {
     (name, Some(codec::encode(value)))
 }

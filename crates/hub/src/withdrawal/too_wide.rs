@@ -29,7 +29,6 @@ pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
         match tokio::task::block_in_place(|| service.examine_new_versions()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
-                // Cannot fail: the catalog owns the sender and lives as long as this service.
                 let _ = changes.changed().await;
                 tokio::time::sleep(PAUSE).await;
             }

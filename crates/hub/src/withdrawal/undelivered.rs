@@ -32,7 +32,7 @@ impl UndeliveredReason {
             Self::Blocked => "blocked here, so only other hubs can pass the withdrawal on; call its operator",
             Self::Suspended => "suspended, and serves its copy until it is reinstated; call its operator",
             Self::Removed => "removed from the consortium, and never gets the withdrawal; call its operator",
-            Self::Left => "has left, and had to destroy its copy then unless a law kept it; ask its operator",
+            Self::Left => "has left, and had to destroy its copy unless under a legal hold; ask its operator",
         }
     }
 }

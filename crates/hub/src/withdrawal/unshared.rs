@@ -1,7 +1,7 @@
 //! Detects, in the local log, the withdrawal of a version that was never released to another hub.
 //!
-//! Its leaf is PRIVATE, with a binding that is derived from the opening of the version's RELEASE. A backup that has the version also has
-//! that opening, so the leaf can be matched even if its own opening is lost.
+//! Its leaf is PRIVATE, with a binding that is derived from the commitment opening of the version's RELEASE. A backup that has the
+//! version also has that opening, so the leaf can be matched even if its own opening is lost.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ const OPENINGS_PER_READ: usize = 4_096;
 
 pub(super) type WithdrawnLeaf = (LogId, LeafIndex, Class);
 
-/// Maps the bindings of these local PRIVATE leaves to the leaves that they withdraw. The openings of `generations` are scanned only
-/// if a leaf's own opening was lost in a restore.
+/// Maps the bindings of these local PRIVATE leaves to the leaves that they withdraw. The commitment openings of `generations` are
+/// scanned only if a leaf's own opening was lost in a restore.
 pub(super) fn targets<'l>(
     store: &Store,
     log: &LogId,
@@ -35,7 +35,7 @@ pub(super) fn targets<'l>(
             None => unopened.push(leaf.binding),
         }
     }
-    // A hub that was recovered without a backup may lack an earlier generation.
+    // A hub that was recovered without a backup may lack an earlier log generation.
     found.retain(|_, (log, index, _)| store.logs.log_size(log).is_ok_and(|size| index.0 < size.0));
     unopened.sort_unstable();
     for generation in generations.filter(|_| !unopened.is_empty()) {

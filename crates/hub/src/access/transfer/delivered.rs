@@ -17,7 +17,7 @@ pub struct TransferDisclosure {
     /// The version.
     #[n(0)]
     pub version: ObjectVersion,
-    /// The digest of each class that is shown, with one bit for each of its obligations. Ascending.
+    /// The digest of each marking class that is shown, with one bit for each of its redaction obligations. Ascending.
     #[n(1)]
     classes: Vec<(u64, u32)>,
     /// The digest of the victims within the account's assets; `None` if no victim is filtered out.

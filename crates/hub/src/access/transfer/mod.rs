@@ -20,7 +20,7 @@ use crate::withdrawal::Class;
 pub use delivered::{DeliveredVersions, TransferDisclosure};
 pub use verifiable::{OpenOfferOutcome, OriginPublication, VerifiableView};
 
-/// How long after its arrival an object is re-evaluated, if policy rules depend on anchoring or the clock.
+/// Seconds after arrival during which an object is re-evaluated, if policy depends on the clock or on witnessing by other hubs.
 const YOUNG_S: u64 = 3_600;
 
 /// Reads what a principal may transfer across a boundary. Every call blocks.

@@ -22,7 +22,7 @@ use crate::catalog::stored_view::{self, StoredViewError};
 /// A view with its salts, redacted for a transfer. Only a [`TransferReader`] creates one.
 #[non_exhaustive]
 pub struct VerifiableView {
-    /// The share against which the payload verifies. It has the payload's marking and lists no parents.
+    /// The publication metadata that the payload verifies against. It has the payload's marking and lists no parents.
     pub share: PublishShare,
     /// The encoded view. It includes the version's seed and the native document's digest only if nothing is redacted.
     pub payload: Vec<u8>,
@@ -30,13 +30,13 @@ pub struct VerifiableView {
     pub publication: Option<OriginPublication>,
 }
 
-/// A leaf of another hub that publishes a view.
+/// The log entry with which another hub published the object.
 pub struct OriginPublication {
     /// The log.
     pub log: LogId,
     /// The leaf.
     pub index: LeafIndex,
-    /// The leaf's opening. Its share reveals the strictest marking of the received view, and the leaves of the inputs.
+    /// The leaf's commitment opening. It reveals the strictest marking of the received view, and the leaves of the inputs.
     pub opening: Opening,
 }
 
@@ -46,12 +46,12 @@ pub enum OpenOfferOutcome {
     View(Box<VerifiableView>),
     /// The object must not be transferred, for a reason that its summary does not show.
     Withheld,
-    /// The copy or its opening is damaged, or has just been erased.
+    /// The copy or its commitment opening is damaged, or has just been erased.
     Unreadable,
 }
 
 impl TransferReader<'_> {
-    /// Opens an offer of this reader.
+    /// Decrypts and redacts the object version that this reader selected for transfer.
     pub fn open(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoreError> {
         match self.try_open(offer) {
             Ok(opened) => Ok(opened),

@@ -84,7 +84,7 @@ impl Catalog {
         }))
     }
 
-    /// Does not sync to disk; the publish that follows does.
+    /// Sets or removes the organisation that claims an object. Does not sync to disk; the publish that follows does.
     pub(crate) fn set_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
             return self.store.cursors.remove_cursor(&row_name(object));

@@ -39,7 +39,7 @@ pub enum EnrolError {
         /// Domain asked for.
         asked: String,
     },
-    /// The token lost or changed the log's keys since the manifest was made.
+    /// The HSM token lost or changed the log's keys since the manifest was made.
     #[error("the token does not hold the keys of log `{0}`")]
     OtherLogKeys(String),
     /// The welcome file is for another consortium.

@@ -1,8 +1,8 @@
 //! The recovery file: made once, kept offline, never needed by the running hub.
 //!
 //! It holds what peers cannot return after the data directory is lost: the recovery key, which decrypts backups of private
-//! openings; the encryption keys; and the manifest, which identifies hub and log. All other keys are on the token. If the token
-//! lacks ML-DSA, the file also has the wrapped ML-DSA keys.
+//! commitment openings; the encryption keys; and the manifest, which identifies hub and log. All other keys are on the HSM token.
+//! If the token lacks ML-DSA, the file also has the wrapped ML-DSA keys.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};

@@ -42,7 +42,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>, issuer: Option<String>) {
 
 #[derive(Default)]
 struct PresentedCertificate {
-    /// The certificate, roster and key-change count that were last loaded. Failures are retried, since the token may recover.
+    /// The certificate, roster and key-change count that were last loaded. Failures are retried, since the HSM token may recover.
     seen: Option<(Vec<u8>, RosterDigest, u64)>,
     /// The last error, so that it is logged once.
     fault: Option<String>,

@@ -86,7 +86,7 @@ pub fn identity(
     let standard = HubKeyNames::standard()?;
     let certified = chain.first().and_then(|leaf| spki_digest(leaf).ok());
     let held = tls_keys(&**keys)?.into_iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified);
-    // If no key matches, the transport reports what is wrong with the standard one.
+    // If no key matches the certificate, use the default key name, so that the transport reports the error.
     let key = held.map_or(standard.tls, |(name, _)| name);
     let mut authentication: Vec<_> = authentication_keys(&**keys)?.into_iter().map(|(name, _)| name).collect();
     if authentication.is_empty() {
@@ -143,7 +143,7 @@ fn next<K>(
             keys.destroy(former)?;
             former.clone()
         }
-        // The key store then reports that the name is taken.
+        // No name is free. Use the default one, so that key generation fails with a "name is taken" error.
         (None, None) => standard.clone(),
     };
     let key = generate(&name)?;

@@ -52,7 +52,7 @@ impl HeldKeyMaterial<'_> {
         let Some(listed) = entry.logs.iter().find(|listed| listed.id == id) else { return Ok(false) };
         let is_it =
             listed.origin == log.origin.as_str() && listed.keys.first().is_some_and(|period| period.keys == log.keys);
-        // A hub that lost its files may know an earlier generation only, whose keys may be destroyed by now.
+        // A hub that lost its files may know an earlier log generation only, whose keys may be destroyed by now.
         if entry.current_log().is_some_and(|current| current.id != id) {
             return Ok(is_it);
         }

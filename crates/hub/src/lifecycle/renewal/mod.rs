@@ -114,7 +114,7 @@ pub enum RenewalError {
     #[error("the log writer returned {0}")]
     NotWritten(String),
     /// The roster claims stronger key protection than the key store has.
-    #[error("the roster says that this hub's post-quantum keys are on a token, and this one has no ML-DSA")]
+    #[error("the roster says that this hub's post-quantum keys are on a token, but the configured token has no ML-DSA")]
     WeakerCustody,
     /// The key store lacks a key that is in use.
     #[error("the key store lacks {0}")]

@@ -68,8 +68,8 @@ struct RenewalSigningKeys<'a> {
     next_authentication: Option<&'a NamedPublicKey<MlDsa65PublicKey>>,
 }
 
-/// Builds a request for a certificate only. It needs just the token, so it works after the disk is lost. If the token has two keys
-/// of a kind, the request names both, and the roster determines which is used.
+/// Builds a request for a certificate only. It needs just the HSM token, so it works after the disk is lost. If the token has two
+/// keys of a kind, the request names both, and the roster determines which is used.
 pub fn certificate(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
@@ -99,7 +99,7 @@ pub(super) fn certificate_for(
     Ok(sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, lifecycle.log.now(), Vec::new(), &signers)?)
 }
 
-/// Generates the keys and builds the request. Blocks on the token.
+/// Generates the keys and builds the request. Blocks on the HSM token.
 pub fn make(lifecycle: &LifecycleService, order: &RenewalOptions) -> Result<PreparedRenewal, RenewalError> {
     let _alone = lifecycle.renewal.making.lock();
     let snapshot = lifecycle.membership.snapshot();

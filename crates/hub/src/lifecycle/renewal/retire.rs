@@ -20,7 +20,7 @@ use crate::membership::MembershipSnapshot;
 /// Prefix of the cursors that record when all logs were first replicated past the start of a key's successor.
 const FOLLOWED: &str = "renewal/followed";
 
-/// What this run has destroyed, to avoid repeated calls to the token.
+/// What this run has destroyed, to avoid repeated calls to the HSM token.
 #[derive(Default)]
 pub(super) struct ExpiredKeyCleaner {
     log_keys: BTreeSet<(LogId, usize)>,
@@ -46,15 +46,14 @@ impl ExpiredKeyCleaner {
         hub: &HubEntry,
     ) -> Result<(), RenewalError> {
         let newest = lifecycle.store.logs.head(&lifecycle.log.id)?;
-        // The head must be signed with the keys of its time: a hub that learns late of a change keeps using the old
-        // ones.
+        // Check which keys signed the newest checkpoint: a hub that learns of a rotation late is still using the old ones.
         let known = snapshot.directory.log(&lifecycle.log.id);
         let in_time = newest.filter(|head| known.is_some_and(|known| known.parse_note(&head.note).is_ok()));
         let Some(newest) = in_time else { return Ok(()) };
         for log in &hub.logs {
             let Ok(origin) = Origin::parse(&log.origin) else { continue };
             for (number, period) in log.keys.iter().enumerate() {
-                // A head of a later time is signed with later keys, whichever generation they belong to.
+                // The keys are no longer needed once a checkpoint is signed after their period, in any log generation.
                 let is_over = period.until.is_some_and(|until| until <= newest.timestamp);
                 if is_over && !self.log_keys.contains(&(log.id, number)) {
                     log_keys::destroy(&*lifecycle.keys, &log_keys::names(&origin, number)?)?;

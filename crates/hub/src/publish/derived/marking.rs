@@ -1,6 +1,6 @@
 //! The restrictions that a derived object must inherit from its inputs.
 //!
-//! Only container markings are compared, since every unit is at least as strict as its container. Stricter units of an input are
+//! Only the top-level units' markings are compared, since all other units are at least as strict. Stricter units of an input are
 //! ignored: the author may never have seen them, and an error would reveal that they exist.
 
 use std::collections::BTreeSet;

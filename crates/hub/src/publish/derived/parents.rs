@@ -1,4 +1,4 @@
-//! Selects the parents listed in a derived object's share. A view lists only leaves that all of its recipients received.
+//! Selects which inputs (parents) a derived object discloses. Recipients are told only of inputs that all of them received.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ pub(in crate::publish) fn parents_of_views(
     Ok(parents)
 }
 
-/// The bytes of a share with its parents, or without them if a long marking leaves no room.
+/// Encodes the publication metadata with its parent references, or without them if a long marking leaves no room.
 pub(in crate::publish) fn share_with(mut share: PublishShare, parents: Option<&BTreeSet<ParentRef>>) -> Vec<u8> {
     let without = share.to_bytes();
     let Some(parents) = parents.filter(|parents| !parents.is_empty()) else { return without };

@@ -86,7 +86,7 @@ impl ForeignView {
         })
     }
 
-    /// The share for a view with this marking.
+    /// Builds the publication metadata for a per-recipient view with this marking.
     pub(in crate::publish) fn share(&self, marking: Marking) -> PublishShare {
         let mut share = self.view.share().clone();
         (share.retention, share.marking) = (marking.destroy_by, marking);

@@ -108,7 +108,7 @@ impl<'a> ImportFilter<'a> {
         }
     }
 
-    /// Whether policy admits each unit. Fails if it rejects the container.
+    /// Whether policy admits each unit. Fails if it rejects the top-level unit.
     fn admitted_units(
         &self,
         format: &dyn Format,
@@ -129,8 +129,8 @@ impl<'a> ImportFilter<'a> {
             },
             ..DecisionContext::new(self.service.log.now(), self.own_country)
         };
-        let UnitClassification { classes, container, by_unit } =
-            UnitClassification::of(&object.units, format.schema()).ok_or_else(|| unusable("it has no container"))?;
+        let UnitClassification { classes, container, by_unit } = UnitClassification::of(&object.units, format.schema())
+            .ok_or_else(|| unusable("the object has no top-level unit"))?;
         let objections =
             Vec::from_iter(classes.into_iter().map(|class| self.rejection_reason(class, &principal, &situation)));
         if let Some(Some(objection)) = objections.get(container) {

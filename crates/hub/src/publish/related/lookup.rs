@@ -71,7 +71,7 @@ impl IdCache {
     }
 }
 
-/// When the first version of a document was stored.
+/// When the first version of a document was stored, and its log index.
 pub(crate) type FirstStoredAt = (UnixSeconds, LeafIndex);
 
 /// A STIX document that is live or part of the current request.

@@ -61,7 +61,7 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
 fn seen(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
     let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
-    // Drop the last two path steps, the list and the attribute, to get the enclosing object.
+    // Drop the last two path segments (the attribute list and the attribute) to get the enclosing object's path.
     let is_in_dated = |unit: &Unit| {
         let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
         object.is_some_and(|object| dated.contains(object))

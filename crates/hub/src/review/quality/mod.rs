@@ -43,7 +43,7 @@ impl QualityChecks {
         &self.lists
     }
 
-    /// The findings for an object. Only released units are checked against the guard and its lists.
+    /// Checks an object's quality. Only released parts are compared with the benign values and warning lists.
     pub fn examine(
         &self,
         guard: &Guard,

@@ -23,7 +23,7 @@ pub(super) struct SealedEntry {
     pub(super) ciphertext: Vec<u8>,
 }
 
-/// The journal in a fence directory or in a backup directory.
+/// The journal in an anti-rollback fence directory or in a backup directory.
 pub(super) struct JournalDirectory(StateDirectory);
 
 impl JournalDirectory {
@@ -98,7 +98,7 @@ fn checksum(content: &[u8]) -> [u8; 32] {
     AT_REST.digest(&[b"journal", content])
 }
 
-/// Whether the fence directory has the journal that the hub last wrote to, undamaged.
+/// Whether the anti-rollback fence directory has the journal that the hub last wrote to, undamaged.
 pub fn has_survived(fence_dir: &Path) -> bool {
     let directory = JournalDirectory::inside(fence_dir);
     directory.0.has(LIVE).unwrap_or(false)

@@ -1,5 +1,5 @@
-//! The journal: a second copy of the rows and files that hold restrictions. It is kept in the fence directory, to survive a
-//! restore.
+//! The journal: a second copy of the rows and files that hold restrictions. It is kept in the anti-rollback fence directory, to
+//! survive a restore.
 //!
 //! Features do not call it. It observes writes to the items that `items.rs` lists, and gives each change a revision, which it also stores
 //! in the database. At the start, an entry with a higher revision than the database's is a change that a restore has undone, and is
@@ -64,7 +64,7 @@ struct DecryptedJournalEntry {
 }
 
 impl Journal {
-    /// Reads nothing yet. Its key is derived from `secret`.
+    /// Creates the journal without reading it. Its encryption key is derived from `secret`.
     pub(crate) fn new(
         fence_dir: &Path,
         secret: &DataKey,
