@@ -24,7 +24,7 @@ pub enum Layer {
     /// Agreed by the consortium; the roster contains its digest.
     #[n(1)]
     Consortium,
-    /// A hub's own.
+    /// A hub's own national policy.
     #[n(2)]
     National,
 }
@@ -62,7 +62,7 @@ pub struct PolicyBundle {
 }
 
 impl PolicyBundle {
-    /// The baseline of this program.
+    /// The built-in baseline policy, which other layers can only tighten.
     pub fn baseline() -> Self {
         Self::overlay("cresset-baseline", 3, Layer::Baseline, BASELINE_POLICIES)
     }

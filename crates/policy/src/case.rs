@@ -38,7 +38,7 @@ pub struct PolicyTestCase {
 /// The expected decision. Fields that are `None` are not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpectedDecision {
-    /// Released or held.
+    /// Whether the content is expected to be released or withheld.
     pub outcome: Outcome,
     /// The id of a rule that must be among the deciding rules.
     pub rule: Option<String>,

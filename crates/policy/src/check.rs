@@ -76,7 +76,7 @@ impl PolicyCheckReport {
 /// Checks the policies of one layer on top of the bundles in `below`, which starts with the baseline.
 ///
 /// # Errors
-/// The bundles below do not load.
+/// Fails if the policy bundles in `below` do not load.
 pub fn check(
     source: &PolicySourceText,
     layer: Layer,
@@ -223,7 +223,7 @@ fn words(error: &EngineError) -> (String, String) {
     let (message, hint) = match error {
         EngineError::Annotation { fault, .. } => (fault.to_string(), annotation_hint(*fault)),
         EngineError::Widens { .. } => (
-            "a rule here can only tighten; this one could release more, or lift an obligation".to_owned(),
+            "this layer may only restrict sharing, but the rule could release more or lift an obligation".to_owned(),
             r#"say what must not happen: forbid (principal, action == Action::"release", resource) when { ... };"#,
         ),
         EngineError::Withdrawal { .. } => (

@@ -41,7 +41,7 @@ pub struct Rule {
     pub layer: Layer,
 }
 
-/// Id of the rule that withholds a unit because the recipient does not get the object's container.
+/// Id of the rule that withholds part of an object because the recipient may not get its top-level fields (the container).
 pub const CONTAINER_HELD: &str = "container-held";
 
 /// Id of the rule that is reported when no rule permits or forbids.
@@ -74,7 +74,7 @@ pub struct Decision {
     pub outcome: Outcome,
     /// The deciding rules, ordered by rank. Never empty.
     pub rules: Vec<Arc<Rule>>,
-    /// The obligations attached to a permit; empty for a denial.
+    /// Requirements attached to a permit, such as redactions or a second approval. Empty for a denial.
     pub obligations: BTreeSet<Obligation>,
 }
 

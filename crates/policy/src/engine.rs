@@ -1,4 +1,4 @@
-//! The engine: bundles in force, evaluation, cache.
+//! The policy engine: evaluates the active Cedar policy bundles and caches the decisions.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -40,7 +40,7 @@ pub struct Engine {
     obligations: BTreeMap<String, Obligation>,
     /// Whether any obligation generalises identifiers.
     generalises: bool,
-    /// TLP agreed for unlabelled content, by rule.
+    /// The default TLP that each rule assigns to unlabelled content, by rule id.
     defaults: BTreeMap<String, Tlp>,
     bundles: Vec<PolicyDigest>,
     schema_digest: [u8; 32],
@@ -63,15 +63,15 @@ struct CedarInputs {
 }
 
 impl Engine {
-    /// The baseline alone.
+    /// Creates an engine with only the built-in baseline policy.
     ///
     /// # Errors
-    /// Never for the baseline that this program ships; a test loads it.
+    /// Fails only if the built-in baseline is invalid, which a test rules out.
     pub fn baseline() -> Result<Self, EngineError> {
         Self::with_bundles(&[PolicyBundle::baseline()])
     }
 
-    /// A baseline and, above it, at most one consortium and one national bundle, in this order.
+    /// Loads the baseline policy bundle, followed by at most one consortium and one national bundle, in this order.
     ///
     /// # Errors
     /// A bundle that does not parse, does not validate against its schema, lacks `@id` or `@words`, repeats an id, names an
@@ -149,7 +149,7 @@ impl Engine {
         self.evaluate_checked(input, None)
     }
 
-    /// The widest class of hubs that may carry ciphertext of this marking class.
+    /// The widest set of hubs that may relay encrypted content with this marking.
     pub fn relay(&self, marking: &MarkingClass, situation: &DecisionContext) -> CarrierScope {
         let may_carry = |scope: CarrierScope| {
             self.decide(&DecisionInput::relay(marking.clone(), scope, situation.clone())).is_permit()
@@ -172,7 +172,7 @@ impl Engine {
         answer.unwrap_or_else(|| self.refusal(BTreeSet::from([EVALUATION_FAILED])))
     }
 
-    /// `None` if any policy failed to evaluate.
+    /// Evaluates an input with Cedar. Returns `None` if any policy fails to evaluate.
     fn answer(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Decision> {
         let question = input.question;
         let CedarInputs { exact, generalised } = self.cases(input, schema)?;
@@ -248,7 +248,7 @@ impl Engine {
         sha256(&[&canonical])
     }
 
-    /// Whether a rule reads `resource.anchoring`. If none does, a caller need not look it up.
+    /// Whether any rule reads `resource.anchoring` (confirmation by other hubs). If none does, callers can skip that lookup.
     pub fn reads_anchoring(&self) -> bool {
         self.reads_anchoring
     }

@@ -12,7 +12,7 @@ pub enum EngineError {
     #[error("bundles must be one baseline, then at most one consortium and one national bundle")]
     Layers,
     /// A baseline other than the one that this program ships.
-    #[error("the baseline is not one that this program knows")]
+    #[error("the baseline policy differs from the one built into this program")]
     Baseline,
     /// The policy text fails to parse or validate.
     #[error("bundle `{bundle}`: {reason}")]
@@ -115,7 +115,7 @@ pub enum RuleAnnotationError {
     /// An obligation that the publisher cannot carry out.
     #[error("`@obligation` names an unknown obligation")]
     ObligationUnknown,
-    /// `@obligation` elsewhere, or missing where it belongs.
+    /// `@obligation` is missing from a `permit` of `oblige`, or appears on another rule.
     #[error("`@obligation` is required on every `permit` of the action `oblige`, and not allowed elsewhere")]
     ObligationMisplaced,
     /// An obligation that only a national bundle may have.
@@ -124,7 +124,7 @@ pub enum RuleAnnotationError {
     /// An invalid default label.
     #[error("`@tlp` must be GREEN, AMBER, AMBER+STRICT or RED; unlabelled content cannot default to CLEAR")]
     TlpUnknown,
-    /// `@tlp` elsewhere, or missing where it belongs.
+    /// `@tlp` is missing from a `permit` of `label`, or appears on another rule.
     #[error("`@tlp` is required on every `permit` of the action `label`, and not allowed elsewhere")]
     TlpMisplaced,
 }

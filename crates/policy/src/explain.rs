@@ -1,4 +1,4 @@
-//! Why a hub gets a unit or does not: the rules that decided, and the inputs that made them apply.
+//! Explains why a part of an object (unit) is released to a hub or withheld: the deciding rules and the inputs that matched.
 //!
 //! Works on a decision table, so that a plan and the record of a release years ago are explained by the same code.
 
@@ -19,12 +19,12 @@ pub use self::{DecisionExplanation as Explained, RuleExplanation as Reason}; // 
 
 const STRIP: Obligation = Obligation::StripAttribution;
 
-/// The explained decision on one marking class for one hub.
+/// The explained decision for one hub on a set of identically marked units.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecisionExplanation {
     /// Positions of the units in the object, ascending.
     pub units: Vec<u32>,
-    /// Whether the hub gets them.
+    /// Whether the units are released to the hub.
     pub outcome: Outcome,
     /// The deciding rules, ordered by rank.
     pub reasons: Vec<RuleExplanation>,

@@ -29,7 +29,7 @@ pub enum PolicyAction {
     /// May the content be sent to this hub?
     #[n(0)]
     Release,
-    /// May hubs of this jurisdiction class carry its ciphertext?
+    /// May hubs in these jurisdictions relay the encrypted content?
     #[n(1)]
     Relay,
     /// May our hub accept the content from this hub?
@@ -47,13 +47,13 @@ pub enum PolicyAction {
     /// May the content train a model whose output goes to this client?
     #[n(6)]
     Train,
-    /// May this client, an auditor, read the records about it?
+    /// May this client, an auditor, read the log records about the content?
     #[n(7)]
     Read,
 }
 
 impl PolicyAction {
-    /// Every question.
+    /// All actions.
     pub const ALL: [Self; 8] =
         [Self::Release, Self::Relay, Self::Admit, Self::Serve, Self::Withdraw, Self::Export, Self::Train, Self::Read];
 
@@ -77,7 +77,7 @@ impl PolicyAction {
     }
 }
 
-/// All that a decision depends on, besides the bundles.
+/// Everything that a decision depends on, apart from the policies themselves.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct DecisionInput {
@@ -106,7 +106,7 @@ impl DecisionInput {
         Self { question: PolicyAction::Relay, marking, principal: Principal::Carrier(carriers), situation }
     }
 
-    /// Admission from a hub; `situation` says whether it came by direct delivery and which groups are ours.
+    /// The input for accepting content from a hub. `situation` says whether it was delivered directly, and lists our groups.
     pub fn admit(marking: MarkingClass, from: HubPrincipal, situation: DecisionContext) -> Self {
         Self { question: PolicyAction::Admit, marking, principal: Principal::Hub(from), situation }
     }
@@ -140,7 +140,7 @@ impl DecisionInput {
         Self { question: PolicyAction::Read, marking, principal: Principal::Client(auditor), situation }
     }
 
-    /// A withdrawal that a hub asks for; `situation` says whether it owns the object.
+    /// The input for a hub's request to withdraw an object. `situation` says whether that hub owns the object.
     pub fn withdraw(marking: MarkingClass, by: HubPrincipal, situation: DecisionContext) -> Self {
         Self { question: PolicyAction::Withdraw, marking, principal: Principal::Hub(by), situation }
     }

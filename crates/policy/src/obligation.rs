@@ -1,4 +1,4 @@
-//! What must be done to a unit before it is handed out.
+//! Obligations: redactions or approvals that policy requires before content is released.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ impl Obligation {
         Self::ALL.into_iter().find(|obligation| obligation.name() == name)
     }
 
-    /// Whether the obligation changes the released content. Only such obligations give hubs different views.
+    /// Whether the obligation redacts the released content, as opposed to requiring an approval.
     pub const fn changes_content(self) -> bool {
         !matches!(self, Self::SecondPerson)
     }

@@ -25,7 +25,7 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    /// What an encoded release record says was overridden.
+    /// Reads the operator's overrides from an encoded release record.
     pub fn of_record(record: &[u8]) -> Option<Self> {
         Some(Interventions::of_record(record)?.overrides()).filter(|overrides| *overrides != Self::default())
     }

@@ -1,4 +1,4 @@
-//! Release plans: which units go to which hub, and which rule held the others.
+//! Release plans: which parts (units) of an object go to which hub, and which rules withheld the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub struct Recipient {
     pub status: HubStatus,
     /// Roster roles.
     pub roles: BTreeSet<String>,
-    /// Sharing groups that the origin knows it to be in.
+    /// The sharing groups that this recipient belongs to, as far as the publishing hub knows.
     pub groups: BTreeSet<GroupId>,
     /// Where its post-quantum signature keys live.
     pub pq: PqCustody,
@@ -81,16 +81,16 @@ pub struct ReleaseOrigin {
     pub lane: Lane,
 }
 
-/// How a view is delivered.
+/// How a view (the part of an object released to a set of hubs) is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryMode {
-    /// Encrypted for an audience, announced and relayed.
+    /// Encrypted under a key shared by the recipients, announced by gossip, and relayed by other hubs.
     Audience,
-    /// Direct delivery only: it holds TLP:RED.
+    /// Sent directly to each recipient and never relayed, because the view contains TLP:RED.
     Direct,
 }
 
-/// One payload and the hubs that get it. Every hub gets at most one view.
+/// A view: a subset of an object, and the hubs that receive it. Every hub gets at most one view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedView {
     /// Hubs, ascending.
@@ -138,7 +138,7 @@ impl PlannedView {
     }
 }
 
-/// A unit that a hub does not get.
+/// A part of an object that policy withholds from a hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldUnit {
     /// Index of the unit in the object.
@@ -184,7 +184,7 @@ pub struct ReleasePlan {
     pub version: ObjectVersion,
     /// Its units in document order.
     pub units: Vec<PlannedUnit>,
-    /// Payloads, ascending by their first hub.
+    /// The distinct subsets of the object to send, sorted by their first recipient.
     pub views: Vec<PlannedView>,
     /// Every possible recipient, ascending by hub id.
     pub hubs: Vec<HubPlan>,
@@ -293,13 +293,13 @@ fn view(
 #[non_exhaustive]
 pub enum PlanError {
     /// The first unit is not a container.
-    #[error("the object's first unit is not its container")]
+    #[error("the object does not start with its top-level fields (the container unit)")]
     NoContainer,
     /// `--to` names a hub that is not a possible recipient.
     #[error("hub `{0}` is not in the roster, or is this hub itself")]
     UnknownHub(HubId),
     /// The decision table cannot be logged.
-    #[error("the decisions on this object do not fit one record; hint: publish it in parts")]
+    #[error("the policy decisions on this object are too large for one log record; hint: publish it in parts")]
     TooLarge(#[source] ReleaseError),
     /// The merged marking of a view exceeds the size limits.
     #[error("the combined markings of this object are too large; hint: publish it in parts")]

@@ -1,4 +1,4 @@
-//! The audit part of a RELEASE: what was decided, on which inputs, deduplicated by class.
+//! The decision table logged for auditors with each release: policy inputs and outcomes, once per distinct marking.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,13 +107,13 @@ impl ReleaseAudit {
     /// The canonical bytes.
     ///
     /// # Errors
-    /// A table beyond [`RELEASE_AUDIT_BYTES_MAX`].
+    /// Fails if the encoded table exceeds [`RELEASE_AUDIT_BYTES_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, ReleaseError> {
         self.to_bytes_with(None)
     }
 
-    /// The canonical bytes, with what the operator overrode as an extension. That is no input of a decision:
-    /// [`ReleaseAudit::from_bytes`] skips it, and [`Overrides::of_record`] reads it.
+    /// Encodes the table, with the operator's overrides in an extension field. They do not affect decisions:
+    /// [`ReleaseAudit::from_bytes`] skips them, and [`Overrides::of_record`] reads them.
     ///
     /// # Errors
     /// As [`ReleaseAudit::to_bytes`].
@@ -121,7 +121,7 @@ impl ReleaseAudit {
         self.to_record(overrides.map(Interventions::from))
     }
 
-    /// As [`ReleaseAudit::to_bytes_with`], with a reviewer's answers too.
+    /// Like [`ReleaseAudit::to_bytes_with`], but also records how many restriction hints a reviewer resolved.
     ///
     /// # Errors
     /// As [`ReleaseAudit::to_bytes`].
@@ -161,12 +161,12 @@ impl ReleaseAudit {
         self.units.iter().flat_map(|run| (0..run.count).map(|_| run.class))
     }
 
-    /// Class of the container.
+    /// The marking class index of the container, the unit that holds the object's top-level fields.
     pub fn container_class(&self) -> Option<u32> {
         self.units.first().map(|run| run.class)
     }
 
-    /// The logged answer for a class and a recipient, by their indices.
+    /// The logged decision for a marking class and a recipient, given by their indices.
     pub fn answer(&self, class: u32, recipient: usize) -> Option<&RecordedDecision> {
         let at = usize::try_from(class).ok()?.checked_mul(self.recipients.len())?.checked_add(recipient)?;
         let answer = *self.decisions.get(at)?;
@@ -180,7 +180,7 @@ impl ReleaseAudit {
         Some(DecisionInput::release(marking, hub, self.situation.clone()))
     }
 
-    /// The classes that a recipient gets. Empty if the container is withheld, because no view can be read without it.
+    /// The marking classes released to a recipient. Empty if the object's top-level unit is withheld, as all others depend on it.
     pub fn released_classes(&self, recipient: usize) -> BTreeSet<u32> {
         let permitted = |class: &u32| self.answer(*class, recipient).is_some_and(|a| a.outcome == Outcome::Permit);
         match self.container_class() {
@@ -233,7 +233,7 @@ impl ReleaseAudit {
         let uses_all = used.iter().copied().eq(0..u32::try_from(self.classes.len()).unwrap_or(u32::MAX));
         require(uses_all, "units and marking classes do not match")?;
         let canonical = self.units.windows(2).all(|pair| matches!(pair, [a, b] if a.class != b.class));
-        require(canonical && self.units.iter().all(|run| run.count > 0), "unit runs are not the shortest form")?;
+        require(canonical && self.units.iter().all(|run| run.count > 0), "`units` has empty or unmerged runs")?;
         require((1..=ATTRIBUTES_MAX as u64).contains(&self.unit_count()), "number of units out of bounds")
     }
 
@@ -257,10 +257,10 @@ impl ReleaseAudit {
     fn check_answers(&self) -> Result<(), ReleaseError> {
         let mut next = 0;
         for answer in &self.decisions {
-            require(*answer <= next, "answers are not in order of first use")?;
+            require(*answer <= next, "the entries of `answers` are not in order of first use")?;
             next += u32::from(*answer == next);
         }
-        require(usize::try_from(next).ok() == Some(self.answers.len()), "an answer is never used")?;
+        require(usize::try_from(next).ok() == Some(self.answers.len()), "`answers` has an unused entry")?;
         require(BTreeSet::from_iter(&self.answers).len() == self.answers.len(), "`answers` contains a duplicate")
     }
 }

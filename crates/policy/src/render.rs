@@ -19,7 +19,7 @@ pub struct PlanJson {
     pub version: u64,
     /// Its units.
     pub units: Vec<UnitJson>,
-    /// Payloads.
+    /// The distinct subsets of the object that are sent.
     pub views: Vec<ViewJson>,
     /// Every possible recipient.
     pub hubs: Vec<HubJson>,
@@ -37,13 +37,13 @@ pub struct UnitJson {
     pub type_name: String,
     /// TLP label.
     pub tlp: &'static str,
-    /// Nobody stated the label.
+    /// Whether the TLP is a default, because the content had no label.
     pub tlp_is_default: bool,
     /// PAP label.
     pub pap: &'static str,
 }
 
-/// One payload.
+/// A subset of the object, and the hubs that receive it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ViewJson {
     /// Hub ids.
@@ -69,7 +69,7 @@ pub struct HubJson {
     pub country: String,
     /// DNS name.
     pub domain: String,
-    /// Index of its view.
+    /// Index into `views` of what this hub receives, if anything.
     pub view: Option<usize>,
     /// Positions of the units that it gets.
     pub released: Vec<u32>,
@@ -82,7 +82,7 @@ pub struct HubJson {
 pub struct HeldJson {
     /// The rule.
     pub rule: Rule,
-    /// Other rules that would have held some of them as well.
+    /// Ids of other rules that also withhold some of these units.
     pub also: Vec<String>,
     /// Positions of the units.
     pub units: Vec<u32>,

@@ -18,7 +18,7 @@ pub use self::ReplayResult as Replayed; // former name
 
 /// An engine that decisions can be replayed with.
 struct Evaluator {
-    /// As recorded. A literal, so that changing the current name cannot rename a released engine.
+    /// The engine version in release records. A literal, so that changing the current version cannot rename a released engine.
     name: &'static str,
     replay: fn(&ReleaseAudit, &BundleSet) -> ReplayResult,
 }
@@ -40,7 +40,7 @@ pub struct BundleSet {
 }
 
 impl BundleSet {
-    /// The baseline that this program ships, and nothing else.
+    /// Creates a set that contains only the built-in baseline policy.
     pub fn with_baseline() -> Self {
         let mut set = Self::default();
         set.insert(PolicyBundle::baseline());
@@ -59,7 +59,7 @@ impl BundleSet {
         self.bundles.get(digest)
     }
 
-    /// The engine that these digests name.
+    /// Returns an engine loaded with the policy bundles that have these digests.
     ///
     /// # Errors
     /// A message if a bundle is missing or fails to load.

@@ -46,7 +46,7 @@ impl PolicySourceText {
         &self.text
     }
 
-    /// The bundle that these files make.
+    /// Builds a policy bundle from these files.
     pub fn bundle(&self, name: &str, version: u64, layer: Layer) -> PolicyBundle {
         PolicyBundle::overlay(name, version, layer, &self.text)
     }

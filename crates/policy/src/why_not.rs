@@ -1,4 +1,4 @@
-//! What would have to be different for a hub to get a unit: found by asking the engine about changed inputs.
+//! Suggests changes that would let a hub receive withheld content, by evaluating the policy on modified inputs.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -64,7 +64,7 @@ pub(super) fn faults(written: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<U
     faults
 }
 
-/// Whether the same part must be true and false, or one attribute equal to two values.
+/// Whether the condition requires a subexpression to be both true and false, or an attribute to equal two different values.
 fn contradicts_itself(terms: &[ConditionTerm]) -> bool {
     let clash = |a: &ConditionTerm, b: &ConditionTerm| {
         let opposite = a.expr == b.expr && a.holds != b.holds;

@@ -62,7 +62,7 @@ impl RequiredCase {
     }
 }
 
-/// Marks, with a space for whatever separates their words.
+/// Classification marks. A space matches any word separator.
 const MARKS: [(&str, RequiredCase, ClassificationAuthority); 26] = {
     use ClassificationAuthority::{EuropeanUnion, France, Germany, Nato};
     use RequiredCase::{Anyhow, Capitalised, InCapitals};
@@ -101,7 +101,7 @@ static SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {
     AhoCorasick::builder().ascii_case_insensitive(true).build(words).expect("a test searches for every mark")
 });
 
-/// Every mark contains one of these.
+/// Substrings for a fast pre-check: every classification mark contains at least one.
 const STEMS: [&str; 7] = ["NFD", "DIENSTGEBRAUCH", "VERTRAULICH", "GEHEIM", "CONFIDENTI", "SECRET", "RESTR"];
 
 static STEM_SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {

@@ -1,4 +1,4 @@
-//! Marks each unit by its content, and splits off titles and comments that need a stricter marking.
+//! Marks each unit (a separately releasable part of an object) by content, and splits off more sensitive titles and comments.
 
 use std::mem::take;
 use std::ops::Range;

@@ -72,7 +72,7 @@ pub(super) fn class_of_type(schema: &dyn Schema, unit: &Unit) -> Option<Personal
 }
 
 impl MarkingClass {
-    /// The class of a unit under its effective marking.
+    /// The policy-relevant properties of a unit: its effective marking and what the detectors found in it.
     pub fn of_unit_in(schema: &dyn Schema, unit: &Unit, effective: &Marking, victims: &Victims) -> Self {
         let class = Self::from(effective);
         Self { findings: findings_in(schema, unit, class.identifier_role, victims), ..class }

@@ -14,7 +14,7 @@ pub(super) fn is_impersonal_mailbox(mailbox: &str) -> bool {
 
 /// Whether a local part is a role address, from RFC 2142 or common among vendors and response teams.
 fn is_role(name: &str) -> bool {
-    /// No person's name ends in these.
+    /// Suffixes that indicate a role address, because no personal name ends in them.
     const ENDINGS: [&str; 9] =
         ["cert", "helpdesk", "hotline", "secure", "security", "sirt", "support", "vulnerabilities", "vulnerability"];
     #[rustfmt::skip] // A table.

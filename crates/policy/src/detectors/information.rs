@@ -29,7 +29,7 @@ impl NationalSources {
         self.telemetry.is_empty() && self.notifications.is_empty()
     }
 
-    /// The kind of everything that comes from a source.
+    /// Whether objects from this source count as telemetry, victim notifications or ordinary intelligence.
     pub fn kind_of(&self, source: Option<&str>) -> ObjectKind {
         let is_in = |list: &BTreeSet<String>| {
             source.is_some_and(|source| list.iter().any(|it| it.eq_ignore_ascii_case(source)))

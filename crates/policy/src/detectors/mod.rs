@@ -73,7 +73,7 @@ pub struct Detectors {
     pub networks: NetworkTable,
     /// The hub's pseudonym key. Without it, no pseudonyms are created.
     pub pseudonyms: Option<PseudonymKey>,
-    /// Sources whose objects stay national by default.
+    /// Sources of telemetry and victim notifications, whose objects are not shared with other hubs by default.
     pub sources: NationalSources,
 }
 
@@ -141,9 +141,9 @@ const REPEATS_LISTED_MAX: usize = 20;
 /// The units of an object that repeat a restricted value. Holds no values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepeatedValueReport {
-    /// The first ones, in document order.
+    /// The first units that repeat a restricted value, in document order.
     pub listed: Vec<RepeatedValue>,
-    /// How many more there are.
+    /// The number of further such units, beyond those in `listed`.
     pub further: usize,
 }
 
@@ -196,8 +196,8 @@ pub enum DetectorError {
         /// Field and type, never a value.
         place: String,
     },
-    /// More identifiers than can be looked for at once.
-    #[error("more than {VALUES_MAX} restricted values to look for; hint: publish the object in parts")]
+    /// The object has more restricted values than the leak check can search for.
+    #[error("more than {VALUES_MAX} restricted values to check for leaks; hint: publish the object in parts")]
     TooManyIdentifiers,
 }
 

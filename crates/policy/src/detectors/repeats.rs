@@ -1,4 +1,4 @@
-//! Finds the values of restricted units in the other units of the same object.
+//! Detects leaks within an object: values from a restricted part (unit) that also appear in less restricted parts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;

@@ -44,7 +44,7 @@ pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(IdentifierMatch<'
 
 /// The length of the shortest E.164 numbers in use.
 const PHONE_DIGITS_MIN: usize = 8;
-/// Check digits and the digits that every country's account number has.
+/// Minimum number of digits in any country's IBAN, including the check digits.
 const IBAN_DIGITS_MIN: usize = 8;
 const CARD_DIGITS_MIN: usize = 14;
 

@@ -17,14 +17,14 @@ use crate::input::Sector;
 /// They apply to the whole object: a rule about victims in the health sector covers every unit of the incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Victims {
-    /// Countries, from their locations and from the table of networks.
+    /// The victims' countries, from stated locations and from looking up their IP addresses.
     pub countries: BTreeSet<Country>,
     /// Sectors, from tags.
     pub sectors: BTreeSet<Sector>,
 }
 
 impl Victims {
-    /// Reads all units.
+    /// Collects the victims' countries and sectors from all units of an object.
     pub fn of_in(schema: &dyn Schema, units: &Units) -> Self {
         let mut victims = Self::default();
         let country = |field: &Attribute| Country::parse(&text(field)?).ok();
@@ -46,7 +46,7 @@ impl Victims {
     }
 }
 
-/// The sector that a tag of MISP's taxonomies `nis`, `nis2` and `eu-nis-sector-and-subsectors` or of its galaxy names as affected.
+/// Parses the affected sector from a MISP galaxy tag, or a tag of the `nis`, `nis2` or `eu-nis-sector-and-subsectors` taxonomy.
 fn sector(tag: &str) -> Option<Sector> {
     let (scheme, value) = tag.strip_suffix('"')?.split_once("=\"")?;
     let names_sector = matches!(
@@ -60,7 +60,7 @@ fn sector(tag: &str) -> Option<Sector> {
     names_sector.then(|| named(&value.to_ascii_lowercase())).flatten()
 }
 
-/// What these schemes call the sectors of Directive (EU) 2022/2555, annexes I and II.
+/// Maps a sector name from MISP's taxonomies to a sector of Directive (EU) 2022/2555, annexes I and II.
 fn named(value: &str) -> Option<Sector> {
     Some(match value {
         "energy" | "electric" | "gas" | "oil" => Sector::Energy,

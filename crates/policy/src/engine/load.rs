@@ -19,7 +19,7 @@ use crate::decision::Rule;
 use crate::input::PolicyAction;
 use crate::obligation::Obligation;
 
-/// Action that carries obligations.
+/// The Cedar action whose `permit` rules attach obligations, such as redactions, to a release.
 pub(super) const OBLIGE: &str = "oblige";
 const RELAY: &str = PolicyAction::Relay.action();
 const WITHDRAW: &str = PolicyAction::Withdraw.action();

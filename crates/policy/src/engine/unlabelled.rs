@@ -6,7 +6,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::{Engine, reasons};
 
-/// Action that labels what a source leaves unlabelled.
+/// The Cedar action whose rules assign a default TLP to unlabelled content.
 pub(super) const LABEL: &str = "label";
 
 impl Engine {

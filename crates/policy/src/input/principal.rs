@@ -12,13 +12,13 @@ use super::Sector;
 /// The party that a decision concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Principal {
-    /// A hub: release, admit, withdraw.
+    /// A hub, for the actions `release`, `admit` and `withdraw`.
     #[n(0)]
     Hub(#[n(0)] HubPrincipal),
-    /// A class of carriers: relay.
+    /// The hubs that would forward ciphertext, for the action `relay`.
     #[n(1)]
     Carrier(#[n(0)] CarrierScope),
-    /// A client of ours: serve, export, train, read.
+    /// A client of this hub, for the actions `serve`, `export`, `train` and `read`.
     #[n(2)]
     Client(#[n(0)] Client),
 }
@@ -45,7 +45,7 @@ pub struct HubPrincipal {
     /// The hub's sharing groups, limited to those that the object's addressing or markings name.
     #[n(5)]
     pub groups: BTreeSet<GroupId>,
-    /// Named with `--to`.
+    /// Whether the publisher addressed this hub with `--to`.
     #[n(6)]
     pub named: bool,
     /// Where its post-quantum signature keys live.
@@ -56,7 +56,7 @@ pub struct HubPrincipal {
     pub refused_by: BTreeSet<GroupId>,
 }
 
-/// The highest contribution tier, and that of every hub for which the roster states none.
+/// The highest contribution tier. Also the default for hubs whose roster entry has no tier.
 pub const CONTRIBUTION_TIER_MAX: u8 = 3;
 
 impl HubPrincipal {
@@ -65,7 +65,7 @@ impl HubPrincipal {
         contribution_tier(&self.roles)
     }
 
-    /// Roles that state no contribution tier.
+    /// The hub's roster roles, excluding the `contribution-N` tier roles.
     pub(crate) fn plain_roles(&self) -> impl Iterator<Item = &str> {
         self.roles.iter().map(String::as_str).filter(|role| tier_of(role).is_none())
     }
@@ -81,7 +81,7 @@ fn tier_of(role: &str) -> Option<u8> {
     (tier <= CONTRIBUTION_TIER_MAX).then_some(tier)
 }
 
-/// A class of jurisdictions that may carry ciphertext.
+/// Which hubs may relay encrypted content, by jurisdiction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum CarrierScope {
@@ -152,7 +152,7 @@ pub struct Client {
     /// The kind of client.
     #[n(0)]
     pub kind: ClientKind,
-    /// Cleared for TLP:RED, with a reading log.
+    /// Whether the client may read TLP:RED content. Such reads are logged.
     #[n(1)]
     pub cleared: bool,
     /// Has a need to know.

@@ -28,7 +28,7 @@ pub struct DecisionContext {
     /// Groups of the hub that decides (admit only; empty for a release).
     #[n(5)]
     pub own_groups: BTreeSet<GroupId>,
-    /// The container is exercise data.
+    /// Whether the whole object is marked as exercise data.
     #[n(6)]
     pub exercise: bool,
     /// For `admit`: the object was delivered directly. For an export without a `surface`: the destination is a language model.
@@ -49,7 +49,7 @@ pub struct DecisionContext {
 }
 
 impl DecisionContext {
-    /// The default situation: no addressing, the normal lane, and an ordinary object of this hub.
+    /// The default context: no addressed recipients, normal priority, and an ordinary object published by this hub.
     pub fn new(now: UnixSeconds, own_country: Country) -> Self {
         Self {
             now,
@@ -114,7 +114,7 @@ pub struct ObjectFacts {
     /// When it was logged.
     #[n(2)]
     pub logged: Option<UnixSeconds>,
-    /// How well its leaf is anchored.
+    /// How widely other Member States have confirmed the object's log entry.
     #[n(3)]
     pub anchoring: Option<Anchoring>,
 }

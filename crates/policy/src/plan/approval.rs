@@ -77,7 +77,7 @@ pub enum ApprovalError {
     /// Only the publisher approved.
     #[error("policy requires a second person, and only the publisher has approved it")]
     SamePerson,
-    /// Something else was approved.
+    /// The approval is for a different release plan.
     #[error("the approval is for a different plan")]
     OtherPlan,
     /// The list of approvers is not canonical.

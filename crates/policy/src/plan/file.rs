@@ -48,10 +48,10 @@ pub struct PlanFile {
     /// The document's objects, in its order.
     #[n(5)]
     pub objects: Vec<PlannedObject>,
-    /// The media type that was stated for the document, if any. An extension.
+    /// The media type that the publisher gave for the document, if any. Encoded as an optional extension field.
     #[n(1000)]
     pub media_type: Option<String>,
-    /// The inputs that were named for the document's objects, if any. An extension.
+    /// The source objects that the document was derived from, if any. Encoded as an optional extension field.
     #[n(1001)]
     pub derived_from: Option<Vec<(ObjectUuid, ObjectVersion)>>,
 }
@@ -63,7 +63,7 @@ pub struct PlannedObject {
     /// Random bytes that prevent testing a guessed document against `content`.
     #[cbor(n(0), with = "minicbor::bytes")]
     blinding: [u8; 32],
-    /// Commitment to the document and to the names below.
+    /// Blinded commitment to the document and to `names`.
     #[cbor(n(1), with = "minicbor::bytes")]
     content: [u8; 32],
     /// The distinct unit types, in order of first use.
@@ -75,7 +75,7 @@ pub struct PlannedObject {
     /// Who would get what.
     #[n(4)]
     pub table: ReleaseAudit,
-    /// What the operator overrode, without the user: who publishes is not known yet. An extension.
+    /// The operator's overrides, as an optional extension field. Omits the user id, because the publisher is not known yet.
     #[n(1000)]
     pub overrides: Option<Overrides>,
 }
@@ -107,7 +107,7 @@ impl PlanFile {
     /// The canonical bytes.
     ///
     /// # Errors
-    /// A plan beyond [`PLAN_FILE_BYTES_MAX`].
+    /// Fails if the encoded plan exceeds [`PLAN_FILE_BYTES_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, PlanFileError> {
         let bytes = codec::encode(self);
         if bytes.len() > PLAN_FILE_BYTES_MAX { Err(PlanFileError::TooLarge(bytes.len())) } else { Ok(bytes) }
@@ -139,7 +139,7 @@ impl PlanFile {
 }
 
 impl PlannedObject {
-    /// The plan of an object with this digest of its native bytes.
+    /// Converts a release plan for saving. `native` is the digest of the object in its original format.
     pub fn new(plan: &ReleasePlan, native: &[u8; 32], blinding: [u8; 32]) -> Self {
         let (names, names_of_units) = names(plan);
         let content = content(native, &blinding, &names, &names_of_units);
@@ -155,7 +155,7 @@ impl PlannedObject {
     /// Compares the plan with what would be decided now for a document.
     ///
     /// # Errors
-    /// The most significant difference.
+    /// Fails with the most significant difference if the plan is out of date.
     pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), StalePlanError> {
         let (names, names_of_units) = names(now);
         let then = &self.table;
@@ -186,12 +186,12 @@ impl PlannedObject {
             return fault("its decision table contains a time or an approval");
         }
         if self.overrides.is_some_and(|overrides| overrides.user.is_some()) {
-            return fault("it contains a publisher");
+            return fault("it contains a publisher's user id, which a dry run never records");
         }
         let count: u64 = self.names_of_units.iter().map(|run| u64::from(run.count)).sum();
         let is_named = |run: &UnitRun| (run.class as usize) < self.names.len();
         if count != self.table.unit_count() || !self.names_of_units.iter().all(is_named) {
-            return fault("not every unit has a name");
+            return fault("the list of unit types does not match the object's units");
         }
         Ok(())
     }
@@ -221,7 +221,7 @@ pub enum StalePlanError {
     /// Another document, or another version of it.
     #[error("the document is not the one that the plan was made for")]
     Document,
-    /// Other bundles or another engine.
+    /// The policy bundles or the engine version changed.
     #[error("the policy in force changed since the plan was made")]
     Policy,
     /// The hubs of these countries changed in status, roles or groups.
@@ -232,7 +232,7 @@ pub enum StalePlanError {
         "the decisions differ from the plan: an embargo or a retention period has ended, or a rule depends on the time"
     )]
     Decisions,
-    /// Another roster, though nothing in it changes this release.
+    /// The roster changed, although the decisions of this release are unaffected.
     #[error("the roster changed since the plan was made")]
     Roster,
 }

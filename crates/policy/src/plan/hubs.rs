@@ -40,7 +40,7 @@ impl ReleaseAudit {
         (released.into(), held.into())
     }
 
-    /// The rules that withheld a class. A permitted class can be withheld only because its container is.
+    /// The rules that withheld a marking class. A permitted class is withheld only if the object's top-level unit is.
     fn reasons(&self, engine: &Engine, class: u32, recipient: usize) -> Arc<[Arc<Rule>]> {
         match self.answer(class, recipient) {
             Some(answer) if answer.outcome == Outcome::Forbid => {

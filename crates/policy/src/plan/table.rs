@@ -1,4 +1,4 @@
-//! The decision table behind a plan.
+//! Builds a release plan's decision table: one policy decision per marking class and recipient.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(super) fn decide(
         })
         .collect();
     let exercise = distinct.iter().any(|(class, first)| *first == 0 && class.exercise);
-    // Ascending by canonical bytes: the order of the record.
+    // Sort the classes by their canonical encoding, as the release record requires.
     let classes: BTreeMap<Vec<u8>, &MarkingClass> = distinct.keys().map(|class| (class.to_bytes(), class)).collect();
     let mut numbers = vec![0u32; distinct.len()];
     for (class, number) in classes.values().zip(0u32..) {
