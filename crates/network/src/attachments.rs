@@ -28,7 +28,7 @@ use crate::streams::{STREAM_LIFETIME_MAX, refuse};
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
 /// Maximum open streams per hub, and so the number of its requests served concurrently. More would delay alerts.
 pub const STREAMS_PER_HUB_MAX: usize = 2;
-/// Pieces in memory for one stream: two are read while the third is sent.
+/// Attachment pieces buffered per stream: two are read from disk while the third is sent.
 const READ_AHEAD: usize = 3;
 
 /// `Continue` with the next bytes to send, or `Break` with the stream's final frame or error.
@@ -63,7 +63,7 @@ impl AttachmentStream {
         Ok(frame::write_message(&mut self.0, request).await?)
     }
 
-    /// Reads the next piece, whose length follows from the manifest. It is not verified.
+    /// Reads the next piece without verifying it. `bytes` is its length according to the attachment's manifest.
     pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, RequestError> {
         let mut piece = vec![0; bytes];
         self.read_piece(&mut piece).await.map(|()| piece)
@@ -83,7 +83,7 @@ impl AttachmentStream {
 }
 
 impl NetworkHandle {
-    /// Opens a stream to the origin of attachments.
+    /// Opens an attachment stream to the hub that published the attachments.
     pub async fn fetch_attachments(&self, hub: HubId) -> Result<AttachmentStream, RequestError> {
         self.open(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
     }

@@ -1,4 +1,4 @@
-//! The protocols of a connection, and which of them a limited session has (only `roster` and ping).
+//! The libp2p protocols of a connection. A limited session, such as a suspended hub's, has only roster sync and ping.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub(crate) struct Behaviour {
     pub(crate) roster: request_response::Behaviour<CborCodec<RosterRequest, RosterResponse>>,
 }
 
-/// The protocols of full sessions only.
+/// The protocols that only full sessions get. Limited (roster-only) sessions have none of them.
 #[derive(NetworkBehaviour)]
 pub(crate) struct Full {
     pub(crate) gossip: gossipsub::Behaviour,

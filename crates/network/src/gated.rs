@@ -1,4 +1,4 @@
-//! Restricts a behaviour to full sessions.
+//! Hides a libp2p behaviour from limited sessions, which may only exchange rosters (membership lists).
 //!
 //! A limited session gets a handler without protocols, and the inner behaviour never learns of its connection. So
 //! gossipsub cannot leak to it, and no stream can be opened over it.
@@ -22,7 +22,7 @@ pub(crate) struct FullSessionsOnly<B> {
     pub(crate) inner: B,
     sessions: CompletedHellos,
     membership: MembershipReader,
-    /// The hello result of every connection. The inner behaviour only sees those with a full session.
+    /// Each connection's authenticated peer. The inner behaviour does not see limited (roster-only) sessions.
     connections: BTreeMap<(PeerId, ConnectionId), AuthenticatedPeer>,
 }
 
@@ -37,12 +37,12 @@ impl<B> FullSessionsOnly<B> {
         Self { inner, sessions, membership, connections: BTreeMap::new() }
     }
 
-    /// The result of an admitted connection's hello.
+    /// The peer that authenticated on an admitted connection.
     pub(crate) fn session(&self, peer: PeerId, connection: ConnectionId) -> Option<&AuthenticatedPeer> {
         self.connections.get(&(peer, connection))
     }
 
-    /// Checks a finished hello again, since the roster may have changed after its first frame.
+    /// Rechecks an authenticated peer, because the roster may have changed during its handshake.
     fn admit(
         &mut self,
         peer: PeerId,
@@ -192,7 +192,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
 
 /// The roster changed during the handshake in a way that affects this peer, so it must reconnect.
 #[derive(Debug, thiserror::Error)]
-#[error("the roster changed during the hello")]
+#[error("the roster changed during the handshake")]
 struct OutdatedHelloError;
 
 #[cfg(test)]

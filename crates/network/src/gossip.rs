@@ -22,7 +22,7 @@ const CONTROL_IDS_MAX: usize = 400;
 /// Hubs of the first release send up to 5,000 message ids at once.
 const CONTROL_BYTES_MAX: usize = 192 << 10;
 
-/// The one topic of a consortium. It carries blinded leaves, headers and ciphertext only.
+/// The consortium's only gossip topic. It carries no plaintext: only log commitments, envelope headers and ciphertext.
 pub(crate) fn topic(consortium: &ConsortiumId) -> IdentTopic {
     IdentTopic::new(format!("/cresset/announce/1/{consortium}"))
 }

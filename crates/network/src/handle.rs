@@ -135,7 +135,7 @@ impl NetworkHandle {
         }
     }
 
-    /// One leaf with its inclusion proof, if the peer has that tree.
+    /// Requests one log leaf with its Merkle inclusion proof. The peer must have the requested tree.
     pub async fn request_path(&self, hub: HubId, request: PathRequest) -> Result<LeafPath, RequestError> {
         match self.log(hub, LogRequest::Path(request)).await? {
             LogResponse::Path(path) => Ok(path),
@@ -316,7 +316,7 @@ impl NetworkHandle {
     }
 }
 
-/// A running fetch of packages. Dropping it ends the fetch.
+/// A stream of packages (batches of log entries with proofs) from a peer. Dropping it ends the fetch.
 pub struct Packages {
     stream: Stream,
     ended: bool,
@@ -346,7 +346,7 @@ pub enum RequestError {
     #[error("the hub is not connected")]
     NotConnected,
     /// The session is limited to the roster protocol.
-    #[error("the hub's session is limited to the roster")]
+    #[error("the session with this hub only allows roster updates")]
     Limited,
     /// The hub runs a release without this protocol.
     #[error("the hub does not support this protocol")]

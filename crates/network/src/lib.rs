@@ -86,7 +86,7 @@ pub struct NetworkParts {
 /// An event for the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetworkEvent {
-    /// A session with a hub began, or became full or limited.
+    /// A session with a hub began, or switched between full and limited (roster-only) access.
     PeerUp(Peer),
     /// The last session with a hub ended.
     PeerDown(HubId),

@@ -19,10 +19,10 @@ pub enum LogRequest {
     /// Compares the peer's heads for a range of logs with the requester's.
     #[n(0)]
     Heads(#[n(0)] HeadRangeDigest),
-    /// The newest note of one log.
+    /// Requests the newest signed checkpoint of one log.
     #[n(1)]
     Checkpoint(#[n(0)] LogId),
-    /// Notes of several logs, each the newest or of a given size.
+    /// Requests signed checkpoints of several logs, each the newest or at a given tree size.
     #[n(2)]
     Notes(#[n(0)] Vec<WantedNote>),
     /// One leaf of a tree, with its inclusion proof.
@@ -75,7 +75,7 @@ pub struct Head {
     /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Canonical note, C2SP form.
+    /// The signed checkpoint, in canonical C2SP signed-note format.
     #[n(1)]
     pub note: String,
 }
@@ -129,7 +129,7 @@ pub struct PeerRosterState {
     pub kept_out: Option<[u8; 32]>,
 }
 
-/// First frame of `/cresset/entries/1`: asks for packages.
+/// First frame of `/cresset/entries/1`: requests a range of log entries, in batches with proofs (packages).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EntriesRequest {
@@ -160,7 +160,7 @@ pub struct EnvelopesRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EnvelopeRange {
-    /// Digest of its header.
+    /// Digest of the envelope's header.
     #[n(0)]
     pub header: HeaderDigest,
     /// First byte.
@@ -202,7 +202,7 @@ pub struct DeliveryHead {
     /// Envelope header in wire form.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub header: Vec<u8>,
-    /// Note of a checkpoint that covers the leaf.
+    /// A signed checkpoint (C2SP note) that covers the leaf.
     #[n(4)]
     pub note: String,
     /// Inclusion proof of the leaf under that checkpoint.
@@ -216,7 +216,7 @@ pub struct DeliveryHead {
 /// A leaf and its envelope, sent directly to a recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// Its first frame.
+    /// The first frame: the leaf, the envelope header and the inclusion proof.
     pub head: DeliveryHead,
     /// The envelope; empty if it is to be fetched.
     pub envelope: Vec<u8>,
@@ -237,19 +237,19 @@ pub enum DeliveryAck {
     WillFetch,
 }
 
-/// Maximum number of views per `/cresset/receipts/1` request.
+/// Maximum number of withdrawn views (per-recipient copies of an object) in one `/cresset/receipts/1` request.
 pub const RECEIPTS_PER_REQUEST_MAX: usize = 512;
 
-/// Request of `/cresset/receipts/1`: asks for the status of views that the requester has withdrawn.
+/// Request of `/cresset/receipts/1`: asks what the peer did with its copies of objects that the requester has withdrawn.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ReceiptsRequest {
-    /// The leaves of the views. Receipts are returned in the same order.
+    /// The log leaves that published the withdrawn copies. Receipts are returned in the same order.
     #[n(0)]
     pub views: Vec<(LogId, LeafIndex)>,
 }
 
-/// A hub's report on its copy of a withdrawn view, ordered from most to least complete removal. The proof is in its slot leaves.
+/// What a hub did with its copy of a withdrawn object, from most to least complete removal. The signed proof is in its log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(flat)]
 pub enum Receipt {
@@ -326,7 +326,7 @@ pub enum RequestRejection {
     DoesNotVerify,
     /// An internal error at the peer. The request may be retried.
     #[n(5)]
-    #[error("the peer failed")]
+    #[error("the peer had an internal error")]
     Failed,
 }
 

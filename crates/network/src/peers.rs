@@ -16,7 +16,7 @@ pub struct Peer {
     pub peer: PeerId,
     /// Whether the session speaks only the roster protocol.
     pub limited: bool,
-    /// Version of its roster at the hello.
+    /// The roster version that the peer reported in the handshake.
     pub roster_version: RosterVersion,
 }
 

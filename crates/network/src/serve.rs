@@ -22,7 +22,7 @@ pub trait Serve: Send + Sync + 'static {
     /// Handles a roster request. Verifies pushed rosters and returns the resulting state.
     fn roster(&self, peer: &Peer, request: RosterRequest) -> RosterResponse;
 
-    /// The encoded package that starts at `at`, and the index after its last entry.
+    /// Returns the encoded batch of log entries (package) that starts at `at`, and the index after its last entry.
     ///
     /// # Errors
     /// A [`RequestRejection`] ends the stream.
@@ -45,10 +45,10 @@ pub trait Serve: Send + Sync + 'static {
     /// A [`RequestRejection`]; only `Busy` and `Failed` make the sender try again.
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection>;
 
-    /// Returns receipts for views that the peer has withdrawn, in request order.
+    /// Reports what this hub did with its copies of objects that the peer has withdrawn, in request order.
     ///
     /// # Errors
-    /// [`RequestRejection::NotAllowed`] for a view of another hub; by default for every request.
+    /// [`RequestRejection::NotAllowed`] if the peer did not publish the object. The default implementation always returns it.
     fn receipts(&self, _peer: &Peer, _request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestRejection> {
         Err(RequestRejection::NotAllowed)
     }

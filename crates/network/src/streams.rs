@@ -103,7 +103,7 @@ impl StreamServer {
             match tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(hub = %peer.hub, ?kind, %error, "stream ended early"),
-                Err(_) => tracing::debug!(hub = %peer.hub, ?kind, "stream ended: too old"),
+                Err(_) => tracing::debug!(hub = %peer.hub, ?kind, "stream closed: it exceeded the maximum lifetime"),
             }
             peer.hub
         });

@@ -187,7 +187,7 @@ impl SwarmTask {
         let allowed: BTreeSet<PeerId> =
             membership.admitted().flat_map(|member| member.tls_keys.iter().map(peer_id)).collect();
         for gone in self.allowed.difference(&allowed) {
-            // Closes its connections too.
+            // Disallowing a peer also closes its connections.
             self.swarm.behaviour_mut().allowed.disallow_peer(*gone);
         }
         for new in allowed.difference(&self.allowed) {
@@ -237,7 +237,7 @@ impl SwarmTask {
         let options = DialOpts::peer_id(peer)
             .addresses(addresses.into_iter().map(multiaddr).collect())
             .condition(PeerCondition::DisconnectedAndNotDialing)
-            // Dialling from the listening port would invite simultaneous opens, which have two dialers.
+            // Dialling from the listening port could cause a TCP simultaneous open, in which both ends act as TLS client.
             .allocate_new_port()
             .build();
         let connection = options.connection_id();
@@ -331,7 +331,7 @@ impl SwarmTask {
             (Some(peer), Ok(id)) if self.gossip_is_allowed(peer.hub, message.data.len()) && has_room => {
                 self.waiting.push_back(NetworkEvent::Announcement { id, from: peer.hub, bytes: message.data });
             }
-            // Neither forwarded nor penalised: head comparison will catch up.
+            // Neither forward nor penalise the message. Log replication fetches its entries later.
             _ => self.report(&message_id, &propagation_source, MessageAcceptance::Ignore),
         }
     }

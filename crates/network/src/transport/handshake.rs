@@ -229,7 +229,7 @@ pub enum HandshakeError {
         length: usize,
     },
     /// The hello failed.
-    #[error("the hello failed")]
+    #[error("hub authentication (hello) failed")]
     Hello(#[from] HelloError),
     /// Our key store failed to sign.
     #[error("the key store did not sign the hello")]

@@ -80,12 +80,12 @@ pub struct HelloProof {
     pub refusal: Option<u8>,
 }
 
-/// A hello in which our body is ready to be sent.
+/// First state of the hub authentication handshake: our identity frame is ready to be sent.
 pub struct Hello {
     session: Session,
 }
 
-/// A hello in which the peer's body was read and agrees with ours.
+/// Second state of the hub authentication handshake: the peer's identity frame was accepted, and signatures come next.
 pub struct HelloAgreed {
     session: Session,
     peer_body_digest: [u8; 32],
@@ -228,7 +228,7 @@ impl HelloAgreed {
         self.own_authentication_key.as_ref()
     }
 
-    /// Our second frame.
+    /// Encodes our signature as the second handshake frame.
     pub fn proof(signature: MlDsa65Signature) -> Vec<u8> {
         codec::encode(&HelloProof { signature: Some(signature), refusal: None })
     }

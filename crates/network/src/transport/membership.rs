@@ -36,7 +36,7 @@ pub struct Membership {
     pub versions: VersionRange,
     hubs: BTreeMap<HubId, Member>,
     by_key: BTreeMap<SpkiDigest, HubId>,
-    /// The one root, as certificate and as anchor.
+    /// The consortium's only root CA, as a certificate and as a webpki trust anchor.
     root: [CertificateDer<'static>; 1],
     anchor: [TrustAnchor<'static>; 1],
     revocations: Arc<Revocations>,
@@ -231,7 +231,7 @@ pub enum MembershipError {
     #[error("the root certificate cannot be parsed")]
     BadRoot,
     /// The roster lists no suite.
-    #[error("the roster names no suite")]
+    #[error("the roster lists no cryptographic suite")]
     NoSuite,
     /// This build is too old or too new.
     #[error("the roster accepts protocol versions {min} to {max}, none of which this build supports; upgrade Cresset")]

@@ -47,12 +47,12 @@ impl Revocations {
         Self { entries: entries.into_iter().collect(), refused: Mutex::default() }
     }
 
-    /// The last roster version under which an entry applies.
+    /// The last roster version under which this certificate counts as revoked.
     pub fn counts_until(&self, serial: &Serial) -> Option<RosterVersion> {
         self.entries.get(serial).copied()
     }
 
-    /// Every serial number that was ever on a list.
+    /// Every serial number that has appeared on a CRL.
     pub fn serials(&self) -> impl Iterator<Item = &Serial> {
         self.entries.keys()
     }
@@ -62,7 +62,7 @@ impl Revocations {
         self.counts_until(serial).is_some_and(|last| version <= last)
     }
 
-    /// Records that a hub was refused; true the first time.
+    /// Records that a hub presented a revoked certificate. Returns `true` the first time.
     pub fn note(&self, hub: HubId, serial: Serial) -> bool {
         self.refused.lock().insert((hub, serial))
     }
@@ -79,7 +79,7 @@ impl Revocations {
 pub struct RevocationList {
     /// CRLNumber, big-endian.
     pub number: Serial,
-    /// When the next one is due.
+    /// When the next CRL is due.
     pub next_update: UnixSeconds,
     /// Serial numbers with the time of their revocation.
     pub entries: Vec<(Serial, UnixSeconds)>,
@@ -123,7 +123,7 @@ impl RevocationList {
         })
     }
 
-    /// Whether its number is higher than another list's.
+    /// Whether this CRL has a higher CRLNumber than `other`.
     pub fn follows(&self, other: &Self) -> bool {
         (self.number.0.len(), &self.number) > (other.number.0.len(), &other.number)
     }
