@@ -1,4 +1,4 @@
-//! Small values by name, such as the position of a connector.
+//! Cursors: a key-value store for small named values, such as a connector's sync position.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +12,7 @@ mod stash;
 
 type Observer = Box<dyn Fn(&str) + Send + Sync>;
 
-/// Small values by name. Those under `private/` are encrypted.
+/// A key-value store for small named values. Those under `private/` are encrypted.
 pub struct Cursors {
     pub(crate) db: Arc<Db>,
     pub(crate) keys: Arc<Keys>,

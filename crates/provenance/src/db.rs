@@ -184,7 +184,7 @@ impl Db {
             Backend::Postgres(_) if cf.is_queried() => {}
             Backend::Postgres(databases) => {
                 if let Err(error) = databases.main.scrub(cf.name()) {
-                    tracing::warn!(%error, family = cf.name(), "deleted rows stay in PostgreSQL's files for now");
+                    tracing::warn!(%error, family = cf.name(), "cannot schedule the removal of deleted rows from PostgreSQL's files");
                 }
             }
         }
@@ -281,7 +281,7 @@ impl Db {
     }
 
     pub(crate) fn lock_commit(&self) -> MutexGuard<'_, ()> {
-        // The guarded value is empty: a panicked holder leaves nothing half done.
+        // Ignore poisoning: the mutex guards no data that a panic could leave inconsistent.
         self.commit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -77,7 +77,7 @@ impl StoredLogTrees for Store {
     }
 }
 
-/// Adds methods to [`Store`] that call those of one part. `= name` gives the part's method where its name differs.
+/// Adds methods to [`Store`] that forward to one of its fields. `= name` gives the target method if its name differs.
 macro_rules! forward {
     ($part:ident, $note:literal: $($name:ident $(<$life:lifetime>)? ($($arg:ident: $type:ty),*) $(-> $result:ty)? $(= $new:ident)?;)*) => {
         impl Store {$(

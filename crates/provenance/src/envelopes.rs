@@ -23,7 +23,7 @@ pub use self::EnvelopeRetention as EnvelopeHolding; // former name
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum EnvelopeRetention {
-    /// Published here: kept until ERASE.
+    /// Published by this hub: kept until an ERASE log entry names it.
     #[n(0)]
     Own,
     /// Published by another hub: kept until its retention ends.
@@ -32,7 +32,7 @@ pub enum EnvelopeRetention {
     /// Destroyed after a WITHDRAW or ERASE: never accepted or served again.
     #[n(2)]
     Erased,
-    /// A backup of another hub's openings: kept indefinitely.
+    /// An encrypted backup of another hub's private log records (commitment openings): kept indefinitely.
     #[n(3)]
     Kept,
 }
@@ -70,7 +70,7 @@ pub(crate) struct StatusRow {
 #[deprecated(note = "use `EnvelopeStatus`")]
 pub type EnvelopeStanding = EnvelopeStatus;
 
-/// Envelopes: own ones, relayed ones and backups kept for other hubs.
+/// Stores encrypted messages (envelopes): this hub's own, those it relays, and backups that it keeps for other hubs.
 pub struct Envelopes {
     pub(crate) db: Arc<Db>,
     pub(crate) logs: Arc<Logs>,
@@ -88,7 +88,7 @@ impl Envelopes {
         batch.commit_unsynced()
     }
 
-    /// Stores an opening backup for the owner of `log`. `bytes` holds the header and envelope, as they are later sent back.
+    /// Stores another hub's encrypted backup of the private records of `log`. `bytes` holds the header and the envelope.
     pub fn keep_backup(&self, log: &LogId, header: &HeaderDigest, bytes: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
         if self.status(header)?.is_some() {
@@ -101,7 +101,7 @@ impl Envelopes {
         batch.commit()
     }
 
-    /// An opening backup that this hub keeps, with the log that it belongs to.
+    /// Returns another hub's encrypted backup of private log records, with the log that it belongs to.
     pub fn kept_backup(&self, header: &HeaderDigest) -> Result<Option<(LogId, Vec<u8>)>> {
         if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeRetention::Kept) {
             return Ok(None);
@@ -114,7 +114,7 @@ impl Envelopes {
     /// Stores one of this hub's envelopes that was recovered from a peer. The caller has verified it against its header.
     ///
     /// # Errors
-    /// [`StoreError::Erased`] if a WITHDRAW or ERASE named it.
+    /// [`StoreError::Erased`] if the envelope was withdrawn or erased.
     pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: SpooledBytes) -> Result<()> {
         let bytes = self.spooled(bytes)?;
         let _commit = self.db.lock_commit();
@@ -208,7 +208,7 @@ impl Envelopes {
         self.db.holds(Cf::Envelope, header)
     }
 
-    /// Bytes on disk of envelopes, opening backups and the pieces of large values.
+    /// Disk usage of envelopes, backups kept for other hubs, and the chunks of large values.
     pub fn bytes(&self) -> u64 {
         self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece)
     }
@@ -227,7 +227,7 @@ impl Envelopes {
     /// Returns a writer for an envelope's bytes. They are temporary until they are committed with a leaf or a reception.
     ///
     /// # Errors
-    /// Only if the operating system has no randomness.
+    /// Fails only if the operating system's random number generator fails.
     pub fn spool(&self) -> Result<SpoolWriter> {
         SpoolWriter::new(&self.db)
     }

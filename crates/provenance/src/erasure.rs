@@ -39,7 +39,7 @@ pub struct DataKeyId(#[n(0)] pub u64);
 /// The key for one payload. It exists only in memory until [`DataKeys::keep`].
 pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
 
-/// The data keys, opened with the token.
+/// The per-object encryption keys, unlocked through the hub's key store.
 pub struct DataKeys {
     dir: PathBuf,
     /// On PostgreSQL, used instead of the files in `dir`.
@@ -222,7 +222,7 @@ impl DataKeys {
     /// Encrypts a small secret of the database (an audience key) under the key-encryption key.
     ///
     /// # Errors
-    /// Only if the operating system has no randomness.
+    /// Fails only if the operating system's random number generator fails.
     pub fn wrap(&self, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         self.seal_with_nonce(&self.kek, &AT_REST.message(&[context]), secret)
     }

@@ -116,7 +116,7 @@ pub enum StoreError {
     /// The object's record exists, but its payload was lost to disk damage.
     PayloadLost,
     /// The data was destroyed after a WITHDRAW or ERASE, and is not accepted again.
-    #[error("these bytes were erased")]
+    #[error("the requested data was erased")]
     Erased,
     /// The data directory belongs to another consortium, hub or log.
     #[error("the directory already holds another {what}")]
@@ -126,7 +126,7 @@ pub enum StoreError {
     },
     /// The audit bundle would exceed the verifier's file limit.
     BundleTooLarge,
-    /// The fence holds another value than expected.
+    /// The anti-rollback fence does not have the expected value, so another writer has changed it.
     FenceConflict {
         /// The fence file.
         path: PathBuf,
@@ -176,11 +176,11 @@ impl Diagnostic for StoreError {
                 "it is fetched automatically from a hub that has its envelope; `cresset log fsck` lists what needs a backup",
             ),
             Self::BundleTooLarge => Problem::hinted(
-                "the bundle would have too many files to verify",
+                "the audit bundle would have too many files to verify",
                 "export shorter periods with --since and --until",
             ),
             Self::FenceConflict { path } => Problem::hinted(
-                format!("the fence `{}` was moved by another writer", path.display()),
+                format!("the anti-rollback fence `{}` was changed by another log writer", path.display()),
                 "make sure that no second node writes this log",
             ),
             Self::DataKeys { path } => Problem::hinted(

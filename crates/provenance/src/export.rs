@@ -29,7 +29,7 @@ use crate::store::Store;
 
 pub use self::BundleDestination as Destination; // former name
 
-/// What goes into a bundle.
+/// What to include in an audit bundle.
 #[derive(Clone, Debug)]
 pub struct BundleScope {
     /// The consortium.
@@ -38,9 +38,9 @@ pub struct BundleScope {
     pub own: LogId,
     /// Logs to export.
     pub logs: LogSelection,
-    /// Which openings of this hub's log to include.
+    /// Which commitment openings (the records behind the leaves) of this hub's log to include.
     pub openings: OpeningSelection,
-    /// Whether to include other hubs' opening backups.
+    /// Whether to include the encrypted backups of other hubs' private log records.
     pub backups: BackupSelection,
     /// Signed rosters by ascending version. Conflicting rosters of one version are in the order of acceptance.
     pub rosters: Vec<(RosterVersion, Vec<u8>)>,
@@ -59,16 +59,16 @@ pub enum LogSelection {
     Only(BTreeSet<LogId>),
 }
 
-/// Which openings of this hub's log to export.
+/// Which commitment openings (the records behind the leaves) of this hub's log to export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpeningSelection {
-    /// Also private openings and their audit parts, for the hub's auditor.
+    /// Public and private records, with their auditor-only data. For the hub's own auditor.
     Private,
-    /// Only public openings.
+    /// Only the records that every hub can read.
     PublicOnly,
 }
 
-/// Whether to export the opening backups kept for other hubs. Only those hubs and the roster's auditors can decrypt them.
+/// Whether to export the backups of other hubs' private log records. Only those hubs and the roster's auditors can decrypt them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupSelection {
     /// Include all backups. Used when the roster lists an auditor.
@@ -90,7 +90,7 @@ pub struct RecordSelection<'f> {
 const ROWS_PER_READ: usize = 1_024;
 
 impl Store {
-    /// Writes a bundle into `dir`, which must be empty or absent; returns its manifest.
+    /// Writes an audit bundle into `dir`, which must be empty or absent, and returns its manifest.
     ///
     /// Logs without a checkpoint over their stored leaves are left out: there is nothing to audit in them.
     ///
@@ -101,7 +101,7 @@ impl Store {
         self.write_bundle(BundleDestination::Directory(dir), scope, all)?.finish()
     }
 
-    /// Writes all of a bundle but its manifest, so that the caller can sign it first.
+    /// Writes an audit bundle except for its manifest, so that the caller can sign the manifest first.
     ///
     /// # Errors
     /// As [`Store::export_bundle`], and [`StoreError::BundleTooLarge`].
@@ -172,7 +172,7 @@ impl Store {
         Ok(Some(BundledLog { log: record.id, origin, size, own }))
     }
 
-    /// Heads whose leaves are all here, ascending. A mirror may hold a newer head than leaves.
+    /// The signed checkpoints whose leaves are all stored, ascending. A mirror's newest checkpoint may be ahead of its leaves.
     fn heads_over_stored_leaves(&self, log: &LogId, stored: TreeSize) -> Result<Vec<StoredHead>> {
         let mut heads = Vec::new();
         let mut from = TreeSize(0);
@@ -275,7 +275,7 @@ impl Store {
     ) -> Result<()> {
         let mut from = LeafIndex(0);
         loop {
-            // One at a time: the audit part of a RELEASE may have megabytes.
+            // Read one at a time, because a release's decision table can take megabytes.
             let page = self.logs.audit_parts(&record.id, from, 1)?;
             let Some((index, audit)) = page.first().filter(|(index, _)| index.0 < size.0) else { return Ok(()) };
             if !withheld.contains(&index.0) {

@@ -18,7 +18,7 @@ use crate::error::{PostgresError, Result, StoreError};
 use crate::files::{private, read_if_present};
 use crate::postgres::{FENCES, Tables};
 
-/// The fence of one log.
+/// A log's anti-rollback fence: a record of the newest head that may have been signed, used to detect a restored database.
 pub struct Fence {
     dir: PathBuf,
     file: PathBuf,
@@ -52,7 +52,7 @@ const LENGTH_BYTES: usize = 2;
 const CONTENT_BYTES_MAX: usize = SLOT_BYTES - DIGEST_BYTES - LENGTH_BYTES;
 
 impl Fence {
-    /// Opens the fence of a log generation in its directory, which is created.
+    /// Opens the anti-rollback fence of a log generation, creating `dir` if needed.
     ///
     /// # Errors
     /// [`StoreError::Locked`] if another process holds it, or I/O errors.
@@ -160,7 +160,7 @@ impl Fence {
     }
 }
 
-/// SHA-256 of the content, its length, the content, zeroes.
+/// Encodes a slot as the content's SHA-256, its length, the content, and zero padding.
 fn encode_slot(slot: &FenceSlot) -> [u8; SLOT_BYTES] {
     let content = codec::encode(slot);
     let length = u16::try_from(content.len()).unwrap_or(u16::MAX);

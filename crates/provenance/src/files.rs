@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{self, Context, SHA256};
 use crate::error::{Result, StoreError};
 
 pub(crate) const DIGEST_BYTES: usize = 32;
-/// Largest file with a checksum in front: a manifest of some 500,000 files.
+/// Maximum size of a checksummed file: enough for a backup manifest of about 500,000 files.
 pub(crate) const CHECKSUMMED_BYTES_MAX: usize = 64 << 20;
 
 /// A file that starts with the SHA-256 of the rest.

@@ -25,20 +25,20 @@ pub struct ForeignDataCounts {
     pub objects: BTreeMap<HubId, u64>,
     /// Encrypted envelopes kept for relaying.
     pub envelopes: u64,
-    /// Opening backups that are kept for their owners.
+    /// Encrypted backups of other hubs' private log records.
     pub backups: u64,
-    /// Audience keys.
+    /// Group keys received from other hubs to decrypt their envelopes.
     pub audience_keys: u64,
 }
 
 /// What to do with another hub's object when leaving the consortium.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ObjectDisposition {
-    /// Destroy the object, and queue this statement for the next slot leaf.
+    /// Destroy the object, and queue this receipt for the log's next time-slot leaf.
     Destroyed(Vec<u8>),
-    /// Keep the object, and queue this statement for the next slot leaf.
+    /// Keep the object, and queue this receipt for the log's next time-slot leaf.
     Kept(Vec<u8>),
-    /// Keep the object. Its statement was queued earlier.
+    /// Keep the object. Its receipt was already queued for the log.
     Stated,
 }
 

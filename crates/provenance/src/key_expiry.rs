@@ -1,4 +1,4 @@
-//! Destroys expired audience keys, and recovers a key that an envelope still needs.
+//! Destroys expired audience keys (group keys shared by a set of recipients), and recovers one that an envelope still needs.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ impl Store {
         Ok(due.len())
     }
 
-    /// The highest serial of a log's grants, those of destroyed keys included; 0 before the first.
+    /// The highest serial number of the key grants from a log, including destroyed keys. 0 if there are none.
     pub fn highest_grant_serial(&self, log: &LogId) -> Result<GrantSerial> {
         let destroyed = self.cursors.number(&serial_cursor(log))?;
         let held = self.keys.audiences(log)?.into_iter().map(|(_, info)| info.serial.0);
@@ -102,7 +102,7 @@ impl Store {
         batch.commit()
     }
 
-    /// Searches backwards: a grant is at most a day older than its envelopes.
+    /// Finds the leaf that granted an audience key. Searches backwards, as a grant is at most a day older than its envelopes.
     fn find_grant(
         &self,
         consortium: &ConsortiumId,
@@ -121,7 +121,7 @@ impl Store {
         Ok(None)
     }
 
-    /// Audiences of the envelopes that are not dealt with yet.
+    /// The ids of the audience keys that unprocessed envelopes in the inbox still need.
     fn awaited_audiences(&self, consortium: &ConsortiumId, log: &LogId) -> Result<BTreeSet<AudienceId>> {
         let waiting = inbox::scan(&self.db, self.logs.number(log)?).map(|row| row.map(|(index, _)| index));
         let mut awaited = BTreeSet::new();

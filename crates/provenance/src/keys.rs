@@ -1,5 +1,4 @@
-//! Audience keys, wrapped by the key-encryption key. They are stored by log and audience, so an id copied from another log is
-//! useless.
+//! Audience keys (one per set of recipients), stored wrapped. They are keyed by log too, so an id from another log is useless.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -19,14 +18,14 @@ pub(crate) mod private_rows;
 
 /// How long a hub encrypts under one audience key at most, in seconds.
 pub const AUDIENCE_LIFE_S: u64 = 86_400;
-/// How long a key is kept after that, in seconds.
+/// How long an audience key is kept after [`AUDIENCE_LIFE_S`] has passed, in seconds.
 pub const AUDIENCE_GRACE_S: u64 = 7 * 86_400;
 
 /// The metadata of an audience key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AudienceKeyInfo {
-    /// Serial of the grant in its log.
+    /// Serial number of the log entry (key grant) that distributed the key.
     #[n(0)]
     pub serial: GrantSerial,
     /// When it was granted.
@@ -138,7 +137,7 @@ impl Keys {
         self.data_keys.get().ok_or_else(|| StoreError::DataKeys { path: self.db.path().to_owned() })
     }
 
-    /// Records the outcome of a read.
+    /// Updates the set of undecryptable items from the outcome of a read.
     pub(crate) fn note_read<T>(&self, item: EncryptedItem, outcome: &Result<T>) {
         match outcome {
             Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),

@@ -44,7 +44,7 @@ pub struct LogRecord {
     pub manifest: Vec<u8>,
 }
 
-/// A verified head with the note that proves it.
+/// A verified log head with its signed checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct StoredHead {
@@ -174,7 +174,7 @@ impl Logs {
         }
     }
 
-    /// The note of a head that was stored for exactly this size.
+    /// The signed checkpoint stored for exactly this tree size, if any.
     pub fn checkpoint(&self, id: &LogId, size: TreeSize) -> Result<Option<StoredHead>> {
         self.db.get_row(Cf::Checkpoint, Key::log(self.number(id)?).then_number(size.0))
     }
@@ -267,7 +267,7 @@ impl Logs {
     }
 
     pub(crate) fn edges(&self, number: LogNumber) -> Result<EdgeTiles> {
-        // A replica cannot cache edges, because it does not learn when they change.
+        // A read-only replica cannot cache the partial (right-edge) tiles, because it does not learn when they change.
         if self.db.is_read_only() {
             return EdgeTiles::load(&self.db, number);
         }
@@ -290,7 +290,7 @@ impl Logs {
         self.edges.lock().unwrap_or_else(PoisonError::into_inner).insert(number, edges);
     }
 
-    /// Puts leaves, headers, public openings, tiles and indexes into the batch and returns the edges after them.
+    /// Adds log entries with their Merkle tiles and index rows to the batch, and returns the new right-edge tiles.
     pub(crate) fn put_entries(
         &self,
         batch: &mut Batch<'_>,

@@ -15,13 +15,13 @@ use crate::schema::{Cf, Key, SCHEMA_VERSION};
 use crate::store::Store;
 
 const SCHEMA_KEY: &str = "schema";
-/// Row of `meta` while titles or values may be on disk in the clear.
+/// Key of a marker in `meta` that exists while titles or values may still be on disk unencrypted.
 const PLAINTEXT_KEY: &str = "plaintext";
 /// The index of schema 5, whose keys were values in the clear.
 pub(crate) const PLAINTEXT_INDEX: &str = "observable";
 const BATCH_BYTES: usize = 1 << 20;
 
-/// 0 for an empty database.
+/// Reads the stored schema version, which is 0 for an empty database.
 pub(crate) fn schema_version(db: &Db) -> Result<u32> {
     let version = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" });
     Ok(db.get(Cf::Meta, SCHEMA_KEY)?.map(version).transpose()?.map_or(0, u32::from_be_bytes))

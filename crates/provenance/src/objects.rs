@@ -205,7 +205,7 @@ pub(crate) struct EncryptedObject {
     pub(crate) record: ObjectRecord,
     #[n(1)]
     pub(crate) ciphertext: StoredBytes,
-    /// Absent in rows of the durable queue from schema 5.
+    /// The catalog entry. `None` if the object was queued under schema version 5.
     #[n(2)]
     pub(crate) entry: Option<StoredEntry>,
 }

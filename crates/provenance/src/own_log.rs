@@ -74,7 +74,7 @@ impl PreparedLeaf {
         })
     }
 
-    /// Deletes the pieces of a leaf that will never be appended.
+    /// Deletes the chunked large values of a leaf that will never be appended.
     pub(crate) fn let_go(&self, batch: &mut Batch<'_>) {
         self.pieces().for_each(|pieces| batch.delete_pieces(&pieces.id));
     }
@@ -147,7 +147,7 @@ impl Store {
     /// The state of the publish with this idempotency key, if it was accepted.
     pub fn publish_state(&self, key: &PublishKey) -> Result<Option<PublishState>> {
         let state = self.db.get_row(Cf::PublishKey, key.0)?;
-        // A repeated publish is acknowledged on the strength of this read.
+        // A duplicate publish is acknowledged based on this read, so check that the row is durably committed.
         if state.is_some() {
             self.db.confirm_reads()?;
         }
@@ -256,7 +256,7 @@ impl Store {
         Ok(number)
     }
 
-    /// Drops queued HEADS leaves before the writer starts. They would be inconsistent with the newer ones that the heartbeat makes.
+    /// Drops queued confirmations of other logs (HEADS leaves) before the writer starts, as they would conflict with newer ones.
     pub(crate) fn forget_queued_heads(&self) -> Result<()> {
         let mut queued = self.intakes()?;
         queued.retain(|(_, intake)| intake.leaves.iter().all(|leaf| leaf.entry.leaf.kind == LeafKind::Heads));
@@ -271,7 +271,7 @@ impl Store {
         Ok(self.intakes()?.iter().any(|(_, intake)| intake.leaves.iter().any(is_close)))
     }
 
-    /// Appends that wait for the writer, oldest first; not those of a closed generation.
+    /// The durably queued appends, oldest first. Excludes those of a closed log generation.
     pub(crate) fn intakes(&self) -> Result<Vec<(u64, DurableAppend)>> {
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Intake, &[], None) {

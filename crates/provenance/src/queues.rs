@@ -1,4 +1,4 @@
-//! Durable queues: the inbox, the outbox, slot statements, and entries that await a deadline or a person's decision.
+//! Durable queues: the inbox, the outbox, receipts (statements) to be logged, and entries that await a deadline or a decision.
 
 pub mod deferred;
 mod entries;
@@ -130,12 +130,12 @@ impl Queues {
         self.db.write(|batch| batch.delete(Cf::Outbox, outbox_key(hub, number.0)))
     }
 
-    /// Statements that wait for a slot leaf, oldest first, at most `limit`.
+    /// Up to `limit` statements (receipts) that await the log's next time-slot leaf, oldest first.
     pub fn statements(&self, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         statements::oldest(&self.db, limit)
     }
 
-    /// Removes statements that a slot leaf covers. Normally part of that leaf's batch ([`crate::NewLeaf::statements`]).
+    /// Dequeues statements that a time-slot leaf has logged. Normally done in that leaf's batch ([`crate::NewLeaf::statements`]).
     pub fn remove_statements(&self, numbers: &[QueueNumber]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();

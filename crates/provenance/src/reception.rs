@@ -35,7 +35,7 @@ pub struct ProcessedLeaf {
     pub object: Option<NewObject>,
     /// The audience key decrypted from the envelope.
     pub audience_key: Option<NewAudienceKey>,
-    /// The encoded statement about this leaf, for the next slot leaf.
+    /// The encoded receipt for this leaf, to be logged in this hub's next time-slot leaf.
     pub statement: Option<Vec<u8>>,
     /// An encoded entry for the review queue.
     pub review: Option<Vec<u8>>,
@@ -56,7 +56,7 @@ pub struct ForeignEnvelope {
     pub expires: UnixSeconds,
 }
 
-/// An audience key received in a grant.
+/// A group key for decrypting another hub's envelopes, received in a key grant.
 #[derive(Debug)]
 pub struct NewAudienceKey {
     /// The audience.
@@ -139,7 +139,7 @@ impl Store {
         receptions: &mut [ProcessedLeaf],
         mut seen: BTreeSet<HeaderDigest>,
     ) -> Result<Vec<RelayedEnvelope>> {
-        // Recreating an envelope needs the consortium id, and its leaf's header and opening.
+        // Recreating an envelope needs the consortium id, and its leaf's header and commitment opening.
         let is_bound = self.identity()?.is_some();
         let mut envelopes = Vec::new();
         for reception in receptions {

@@ -26,7 +26,7 @@ pub struct StoreIdentity {
     pub log: LogId,
 }
 
-/// Identifies a stored view of an object, including the leaf that published it.
+/// Identifies a stored copy of an object version, including the log leaf that published it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectRef {
@@ -93,10 +93,10 @@ pub struct ObjectRecord {
     /// Title for lists. Stored encrypted; empty in records that come from the catalog.
     #[n(7)]
     pub title: String,
-    /// Canonical bytes of the strictest marking of the view.
+    /// The strictest marking in this hub's copy of the object, canonically encoded.
     #[cbor(n(8), with = "minicbor::bytes")]
     pub marking: Vec<u8>,
-    /// Units disclosed to this hub.
+    /// The number of the object's parts (units) that were disclosed to this hub.
     #[n(9)]
     pub units: u64,
     /// The payload's data key; set by the store.

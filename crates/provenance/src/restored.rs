@@ -36,7 +36,7 @@ pub struct QueueReconciliation {
 pub struct ClosedPublish {
     /// This hub's stored copy of the object.
     pub object: Zeroizing<Vec<u8>>,
-    /// The audit part of its RELEASE leaf, which lists the recipients.
+    /// The encoded policy decision table of the release, which lists the recipients.
     pub audit: AuditPart,
 }
 
@@ -99,14 +99,14 @@ impl Store {
         Ok(end.0 - first.0)
     }
 
-    /// The queue numbers of the closed publishes that must be repeated, oldest first.
+    /// The queue numbers of publishes that were discarded unsent and must be repeated, oldest first.
     pub fn closed_publishes(&self) -> Result<Vec<QueueNumber>> {
         let start = Key::number(CLOSED);
         let rows = self.db.scan(Cf::Intake, &[], Some(start.as_ref()));
         rows.map(|row| Ok(QueueNumber(last_number(&row?.0).unwrap_or_default()))).collect()
     }
 
-    /// Loads a closed publish.
+    /// Loads a discarded publish, so that it can be repeated.
     ///
     /// # Errors
     /// [`crate::StoreError::DataKeys`] if it cannot be decrypted, [`crate::StoreError::Inconsistent`] if it is damaged or missing.
@@ -120,7 +120,7 @@ impl Store {
         Ok(ClosedPublish { object: payload, audit: audit.ok_or_else(inconsistent)? })
     }
 
-    /// Deletes a closed publish once it has been repeated.
+    /// Deletes a discarded publish once it has been repeated.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
         if let Some(row) = self.db.get_row::<DurableAppend>(Cf::Intake, Key::number(number.0))? {
@@ -161,7 +161,7 @@ impl Store {
             pending.taken.into_iter().flatten().map(|taken| (taken.index, taken)).collect();
         let mut leaves = Vec::with_capacity(entries.len());
         for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
-            // HEADS leaves are not requeued, because the heartbeat makes newer ones.
+            // Confirmations of other logs (HEADS leaves) are not requeued, because newer ones are logged periodically.
             let wanted = entry.leaf.kind != LeafKind::Heads;
             let leaf = self.take_leaf(&mut batch, number, index, entry, taken.remove(&index))?;
             let deliveries = deliveries.remove(&index).unwrap_or_default();

@@ -30,7 +30,7 @@ column_families! {
     Log = "log";
     /// (log, signed or pending) -> newest signed head, or the pending head.
     Head = "head";
-    /// (log, bundle number) -> 256 entries without openings.
+    /// (log, bundle number) -> 256 log entries, without their commitment openings.
     Bundle = "bundle";
     /// (log, index) -> entry of the bundle that is not full yet.
     Tail = "tail";
@@ -46,9 +46,9 @@ column_families! {
     LeafByHeader = "header_index";
     /// (log, bundle number) -> nothing. Marks a damaged bundle that must be fetched again.
     Gap = "gap";
-    /// (log, index) -> opening.
+    /// (log, index) -> commitment opening: the record that the leaf commits to.
     Opening = "opening";
-    /// (log, index) -> audit part.
+    /// (log, index) -> the leaf's auditor-only data.
     Audit = "audit";
     /// Header digest -> envelope bytes.
     Envelope = "envelope";
@@ -93,7 +93,7 @@ column_families! {
     Observation = "observation";
     /// (log id, size up to which the log is valid) -> fork evidence.
     Evidence = "evidence";
-    /// (last sequence, 0) -> statements that wait for their slot leaf.
+    /// (last sequence, 0) -> statements (receipts) that await the log's next time-slot leaf.
     Statement = "statement";
     /// Sequence -> item held for review.
     Review = "review";

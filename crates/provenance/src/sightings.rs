@@ -235,7 +235,7 @@ fn forget(batch: &mut Batch<'_>, place: &[u8]) {
     }
 }
 
-/// The name in a key: it begins with the event and ends with the sighting.
+/// Extracts the event UUID from the start of a row key, and the sighting UUID from its end.
 fn name_of(key: &[u8]) -> Option<SightingName> {
     Some(SightingName { event: ObjectUuid(*key.first_chunk()?), uuid: ObjectUuid(*key.last_chunk()?) })
 }

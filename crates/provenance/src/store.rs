@@ -40,7 +40,7 @@ pub struct Store {
     pub envelopes: Arc<Envelopes>,
     /// Data keys and audience keys.
     pub keys: Arc<Keys>,
-    /// Small values by name.
+    /// Small named values, such as sync positions.
     pub cursors: Arc<Cursors>,
     /// Current versions, the index and the change feed.
     pub catalog: Arc<Catalog>,
@@ -55,7 +55,7 @@ pub struct Store {
     pub(crate) db: Arc<Db>,
 }
 
-/// One disk block.
+/// Size of the test write that checks the disk: one block.
 const PROBE_BYTES: usize = 4_096;
 
 impl Store {

@@ -1,4 +1,4 @@
-//! Deletes orphaned pieces, and values with missing pieces.
+//! Cleans up large values stored in chunks (pieces): deletes orphaned chunks, and values with missing chunks.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Moves a store with its data keys and fences between RocksDB and PostgreSQL.
+//! Moves a store with its data keys and anti-rollback fences between RocksDB and PostgreSQL.
 //!
 //! Everything is copied, then read back and compared. Only then is the source marked as moved and the target as usable, so that at no
 //! time both can sign. The source's data keys are deleted, because no erasure would reach them. An interrupted migration is run again.
@@ -34,7 +34,7 @@ pub struct EmbeddedStorePaths<'a> {
     pub database: &'a Path,
     /// The data keys, `erase/`.
     pub data_keys: &'a Path,
-    /// The fences, `fence/`.
+    /// The anti-rollback fence files, `fence/`.
     pub fences: &'a Path,
 }
 
@@ -61,7 +61,7 @@ pub struct MigrationProgress {
 /// An amount of data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MigrationTotals {
-    /// Rows, data keys and fences.
+    /// The number of rows, counting each data key and anti-rollback fence as one.
     pub rows: u64,
     /// Bytes of their keys and values.
     pub bytes: u64,
@@ -157,7 +157,7 @@ pub fn prepare_restore(target: &Lease, directories: &EmbeddedStorePaths<'_>) -> 
     Ok(side.delete_data_keys()?)
 }
 
-/// Deletes the fences that a hub left on this disk when it moved to PostgreSQL. They are outdated, and would hide a restore.
+/// Deletes the anti-rollback fences left on this disk by a move to PostgreSQL. They are outdated, and would hide a restore.
 pub fn delete_outdated_fences(directories: &EmbeddedStorePaths<'_>) -> Result<(), StoreError> {
     side::delete_fences(directories.fences)
 }
@@ -168,7 +168,7 @@ fn run(
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<MigrationTotals, MigrateError> {
     let totals = match (source.db.move_state()?, target.db.move_state()?) {
-        // Interrupted after the comparison.
+        // An earlier run was interrupted after it had verified the copy.
         (Some(MigrationMarker::Left(id)), Some(MigrationMarker::Arriving(arriving))) if id == arriving => {
             MigrationTotals::default()
         }
@@ -176,7 +176,7 @@ fn run(
         (Some(MigrationMarker::Arriving(_)), _) => return Err(MigrateError::NoSource),
         (None, _) if source.is_empty()? => return Err(MigrateError::NoSource),
         (None, None) if !target.is_empty()? => return Err(MigrateError::TargetInUse),
-        // It may be the only copy of another hub, whose migration was interrupted after the comparison.
+        // Do not overwrite the target: it may be the only copy of another hub, whose migration was interrupted after verification.
         (None, Some(_)) if target.is_other_hub_than(source)? => return Err(MigrateError::TargetInUse),
         (None, _) => {
             source.check_keys()?;

@@ -22,7 +22,7 @@ pub struct WithdrawalBatch {
     pub erased: Vec<ObjectRef>,
     /// Cursors to set or, without a value, to delete.
     pub cursors: Vec<(String, Option<Vec<u8>>)>,
-    /// Encoded statements for the next slot leaf.
+    /// Encoded receipts to log in the next time-slot leaf.
     pub statements: Vec<Vec<u8>>,
 }
 

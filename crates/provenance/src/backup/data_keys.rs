@@ -1,4 +1,4 @@
-//! The copy of the data keys that the backups of one directory share.
+//! The copy of the per-object encryption keys (data keys, in `erase/`) that all backups in one directory share.
 //!
 //! Each backup updates the copy, so a key destroyed on the hub also disappears from older backups. If `erase/` was lost or damaged,
 //! the copy holds keys that exist nowhere else. It is then left unchanged, and a new copy is started.
@@ -16,7 +16,7 @@ use crate::files::{
 
 /// Directory of the copies. Each is named after the backup that started it.
 const COPIES: &str = "data-keys";
-/// File in a backup's `erase/` with the name of its copy and, one per line, the numbers of the segments that it needs.
+/// File in a backup's `erase/` that names the shared key copy, then lists the key segment files that the backup needs.
 pub(super) const REFERENCE: &str = "shared-copy";
 
 /// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
@@ -51,7 +51,7 @@ pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(Str
     Ok((reference, written))
 }
 
-/// Copies of data keys in a backup directory that the named backup does not use. Erasures no longer reach them.
+/// Lists copies of the data keys that the named backup does not use. Keys erased later are not removed from them.
 pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
     let reference = read_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
     let mut copies = copies(directory)?;
@@ -59,7 +59,7 @@ pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> 
     Ok(copies.into_values().collect())
 }
 
-/// Adds the shared segments to the staged `erase/` of a backup. Returns those that are missing or damaged.
+/// Copies the shared data key files (segments) into a backup being restored. Returns those that are missing or damaged.
 ///
 /// A damaged segment is used all the same: each key in it is authenticated by itself, and there is no second copy.
 pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {

@@ -1,4 +1,4 @@
-//! The list of a backup's files, with a digest of each and one of its own.
+//! The backup manifest: a checksummed list of the backup's files and their digests.
 
 use std::path::{Path, PathBuf};
 

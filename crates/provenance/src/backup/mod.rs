@@ -7,7 +7,7 @@
 //!
 //! All backups share the data keys in `data-keys/`, so the next backup applies an erasure to the older ones too.
 //!
-//! The fence is deliberately excluded, because it must never be rolled back.
+//! The anti-rollback fence (the record of the last signed log head) is excluded, because it must never be rolled back.
 
 mod data_keys;
 mod manifest;
@@ -37,9 +37,9 @@ pub use self::{
 
 /// Directory of the files that all backups share.
 const POOL: &str = "files";
-/// Layout 1 had no data keys.
+/// The backup format version. Version 1 did not include data keys.
 const LAYOUT: u16 = 2;
-/// Layout 2 with `rows/` in the place of `db/`.
+/// The format version of PostgreSQL backups: like version 2, with `rows/` instead of `db/`.
 const LAYOUT_OF_ROWS: u16 = 3;
 /// The directories whose files are stored in PostgreSQL when the hub uses that back end.
 const SHARED_FOLDERS: [&str; 3] = ["roster", "keys", "national"];
@@ -125,7 +125,7 @@ impl Store {
         SHARED_FOLDERS.iter().try_for_each(|name| writer.add_folder(&folder.join(name), name))
     }
 
-    /// An interrupted backup leaves copies of data keys, which no erasure would reach.
+    /// Deletes the snapshot of an interrupted backup, because its copies of the data keys would survive later erasures.
     pub(crate) fn remove_interrupted_backup(&self) {
         if let Err(error) = self.remove_snapshot() {
             tracing::warn!(%error, "cannot remove the snapshot of an interrupted backup");
@@ -136,7 +136,7 @@ impl Store {
         remove(&self.snapshot_path())
     }
 
-    /// Next to the database, so that files can be hard-linked.
+    /// The snapshot directory. It is next to the database, so that files can be hard-linked.
     fn snapshot_path(&self) -> PathBuf {
         self.path().with_extension("snapshot")
     }

@@ -13,7 +13,7 @@ use crate::error::StoreError;
 use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 use crate::schema::SCHEMA_VERSION;
 
-/// Directories allowed in a backup. Without this list, a crafted backup could overwrite the fence.
+/// Directories allowed in a backup. Without this list, a crafted backup could overwrite the anti-rollback fence file.
 const FOLDERS: [&str; 8] =
     ["db", rows::FOLDER, "erase", "roster", "keys", "national", "software-keys", "former-software-keys"];
 
@@ -34,12 +34,12 @@ pub enum RestoreError {
         path: PathBuf,
     },
     /// The backup belongs to another consortium.
-    #[error("the backup belongs to consortium `{found}`, this hub does not")]
+    #[error("the backup belongs to consortium `{found}`, which is not this hub's consortium")]
     OtherConsortium {
         /// The backup's consortium.
         found: ConsortiumId,
     },
-    /// The directory contains a fence, so it is a copy of a data directory, not a backup.
+    /// The directory contains an anti-rollback fence file, so it is a copy of a data directory, not a backup.
     #[error("`{}` contains a fence file, which would keep the node from noticing that it was restored\nhint: delete the fence there, and use `cresset backup` the next time", directory.display())]
     Fence {
         /// The directory.
@@ -103,7 +103,7 @@ pub struct RestoreOutcome {
     pub kept: Vec<String>,
     /// Whether the data keys came from the backup.
     pub data_keys: bool,
-    /// Where the existing `erase/` was moved, if it lacked keys that the backup has.
+    /// Where the existing data key directory (`erase/`) was moved, if it lacked keys that the backup has.
     pub replaced_keys: Option<PathBuf>,
     /// Missing or damaged files of the backup's data keys. Some objects may be unreadable.
     pub faulty_key_files: Vec<PathBuf>,

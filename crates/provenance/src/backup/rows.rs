@@ -17,10 +17,10 @@ use crate::schema::Cf;
 /// The directory of these files in a manifest.
 pub(super) const FOLDER: &str = "rows";
 const FILE_BYTES_MEAN: usize = 2 << 20;
-/// A file ends with the row that exceeds this.
+/// Size threshold: a new file is started after the row that exceeds it.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// Gives `keep` the name and content of each file.
+/// Serialises the snapshot's rows into backup files, and calls `keep` with each file's name and content.
 pub(super) fn export(snapshot: &Snapshot<'_>, mut keep: impl FnMut(String, &[u8]) -> Result<()>) -> Result<()> {
     for cf in Cf::ALL {
         let mut rows = snapshot.rows(*cf).peekable();

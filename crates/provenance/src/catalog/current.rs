@@ -139,7 +139,7 @@ impl Catalog {
         Ok(records.iter().any(|other| counts(other) && other.origin != record.origin))
     }
 
-    /// Reports an admitted record as held if its leaf is past a fork. The stored record is not rewritten.
+    /// Reports a received object as held for review if it was published after its log forked. The stored record is unchanged.
     pub(crate) fn with_fork_status(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if record.standing == ObjectStatus::Admitted
             && self.logs.is_behind_fork(&record.object.log, record.object.index)?

@@ -127,7 +127,7 @@ impl VersionDetails {
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct StoredEntry {
-    /// Ascending, big-endian. Followed by a run id if the entry is part of any run.
+    /// Sorted big-endian index terms, followed by a `RunId` if the entry shares index rows with other objects.
     #[cbor(n(0), with = "minicbor::bytes")]
     terms: Vec<u8>,
     /// Encrypted [`VersionDetails`]; empty if there are none.
@@ -162,7 +162,7 @@ impl StoredEntry {
         self.details.is_empty() && !self.is_unindexed()
     }
 
-    /// Writes the entry with one posting per term. Existing runs are unchanged.
+    /// Writes the entry and one index row per term. Index rows shared with other objects (runs) are unchanged.
     pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
         self.put_rows(batch, key, &self.terms);
         decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
@@ -252,7 +252,7 @@ impl Catalog {
     pub fn details(&self, record: &ObjectRecord) -> Result<Option<VersionDetails>> {
         let Some(id) = record.data_key else { return Ok(None) };
         let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.logs.object_key(&record.object)?))? else {
-            // Not migrated yet, or lost.
+            // The catalog entry is lost or not migrated yet, so use the details in the record itself.
             return Ok(Some(VersionDetails::take(&mut record.clone())));
         };
         let context = details_context(&record.object);

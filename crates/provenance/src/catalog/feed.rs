@@ -16,7 +16,7 @@ use crate::schema::{Cf, Key, last_number};
 const START: &str = "start";
 const TAG_BYTES: usize = 16;
 const RECORDS_AT_ONCE: usize = 256;
-/// Kind, time and object key.
+/// Size of an encoded feed entry: change kind, time and object key.
 const ENTRY_BYTES: usize = 1 + 8 + 36;
 /// A row stays below the 2 kB at which PostgreSQL moves a value out of line.
 const ROW_ENTRIES_MAX: usize = 40;

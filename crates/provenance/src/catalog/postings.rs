@@ -15,7 +15,7 @@ use crate::db::KeyRange;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, range_end};
 
-/// Rows per term in the first read, which covers all terms of a query, and in each later read.
+/// Index rows per term in the first read, which covers all terms of a query, and in each later read.
 const FIRST_ROWS: usize = 16;
 const ROWS: usize = 128;
 const TERMS_AT_ONCE: usize = 1_024;
@@ -24,11 +24,11 @@ const COLLECTED_MAX: usize = 1 << 20;
 /// Cost model: rejecting an object costs about as much as reading 64 rows, and a row as much as 16 postings of a run.
 const ROWS_PER_REJECTION: usize = 64;
 const POSTINGS_PER_ROW: usize = 16;
-/// Rows of ranges of terms, such as a network, that are read before a scan begins.
+/// Number of index rows read up front for a range of terms, such as an IP network.
 const RANGE_ROWS: usize = 4_096;
 
 pub(super) const FIRST_UUID: ObjectUuid = ObjectUuid([0; 16]);
-/// The runs of a term lie between its postings for [`FIRST_UUID`] and for this one.
+/// A term's multi-object index rows (runs) sort between its keys for [`FIRST_UUID`] and for this UUID.
 const AFTER_RUNS: ObjectUuid = ObjectUuid(1_u128.to_be_bytes());
 
 /// The first rows of a range of keys.
@@ -113,14 +113,14 @@ impl PostingGroup {
         Ok(group)
     }
 
-    /// The objects of an [unordered](Self::unordered) group that is not open, ascending.
+    /// Returns the sorted UUIDs of an [unordered](Self::unordered) group. All its postings must have been read.
     pub(super) fn into_uuids(self) -> Vec<ObjectUuid> {
         let mut uuids = Vec::from_iter(self.lists.into_iter().flat_map(|list| list.buffer));
         uuids.dedup();
         uuids
     }
 
-    /// For a family whose keys start with a time and a uuid.
+    /// Creates a group for a time range, from a column family whose keys start with a time and a UUID.
     pub(super) fn of_times(catalog: &Catalog, cf: Cf, first: u64, last: u64) -> Result<Self> {
         let Postings { uuids, rest, .. } = catalog.read(cf, keys_of(Term { first, last }), FIRST_ROWS)?;
         let mut group = Self { collected: uuids, unread: Vec::from_iter(rest), ..Self::new(cf) };
@@ -167,7 +167,7 @@ impl PostingGroup {
         self.lists.push(list);
     }
 
-    /// The first uuid at or after `target`, of a group that is not open. Targets must not decrease.
+    /// The first UUID at or after `target`. All unordered postings must have been read, and targets must not decrease.
     pub(super) fn seek(&mut self, catalog: &Catalog, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
         while let Some(Reverse((bound, number))) = self.heads.pop() {
             let Some(list) = self.lists.get_mut(number) else { continue };

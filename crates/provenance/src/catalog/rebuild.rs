@@ -8,7 +8,7 @@ use crate::progress::ProgressLogger;
 use crate::record::{ObjectRecord, time_key};
 use crate::schema::{Cf, Key};
 
-/// Row of `meta` while the feed is being rebuilt: the last key of the time index that is in it.
+/// Key in `meta` that tracks a rebuild of the change feed. Its value is the last time index key that was processed.
 const FEED_PROGRESS: &str = "catalog/feed";
 /// Size at which a batch is written.
 const BATCH_BYTES: usize = 1 << 20;

@@ -12,7 +12,7 @@ use crate::db::Batch;
 use crate::error::Result;
 use crate::schema::{Cf, Key};
 
-/// Objects of one run. Its row stays below the 2 kB at which PostgreSQL moves a value out of line.
+/// Maximum objects per shared index row (run). Keeps the row below the 2 kB at which PostgreSQL moves a value out of line.
 pub(super) const OBJECTS_MAX: usize = 120;
 /// Objects with more terms stay out of runs: erasing one looks up a row for each of its terms.
 pub(super) const TERMS_MAX: usize = 512;

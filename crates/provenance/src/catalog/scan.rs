@@ -17,7 +17,7 @@ use crate::schema::Cf;
 /// Initial and maximum number of objects per batch. The size doubles with each batch.
 const FIRST_BATCH: usize = 4;
 const BATCH_MAX: usize = 256;
-/// A record that waited longer for a slow caller is looked up again: it may have been replaced or withdrawn.
+/// Maximum age of a buffered record. An older one is read again, because it may have been replaced or withdrawn.
 const FRESH: Duration = Duration::from_millis(100);
 const ANY_TIME: RangeInclusive<u64> = 0..=u64::MAX;
 

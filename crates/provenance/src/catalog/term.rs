@@ -9,7 +9,7 @@ use crate::error::Result;
 pub const TERM_HASH_BYTES: usize = 7;
 const HASH_BITS: u32 = 8 * TERM_HASH_BYTES as u32;
 const HASH_MASK: u64 = (1 << HASH_BITS) - 1;
-/// Kinds below this belong to the store.
+/// The first term kind available to callers. Lower kinds are reserved for the store.
 const FIRST_CALLER_KIND: u8 = 2;
 
 /// The object has no catalog entry yet.

@@ -15,7 +15,7 @@ use crate::error::{Result, StoreError};
 use crate::record::ObjectRecord;
 use crate::schema::{Cf, Key};
 
-/// Keys of the time index that cost about as much as one record.
+/// Cost model: reading this many time index keys costs about as much as loading one object record.
 const KEYS_PER_RECORD: usize = 8;
 /// Up to this many candidates are sorted without walking the time index.
 const FEW: usize = 256;
@@ -51,7 +51,7 @@ pub struct TimeScan<'a> {
     direction: ScanDirection,
     /// Groups of terms with unread postings.
     open: Vec<PostingGroup>,
-    /// The objects that all other groups have, ascending. `None` while there is no such group.
+    /// The sorted intersection of all fully read posting groups. `None` until one is fully read.
     candidates: Option<Vec<ObjectUuid>>,
     plan: ScanPlan<'a>,
     /// The last position visited.

@@ -38,7 +38,7 @@ impl Cursors {
         Ok(displaced)
     }
 
-    /// The UUID that has an id.
+    /// The UUID to which a numeric id is assigned.
     pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
         self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
     }

@@ -17,7 +17,7 @@ pub(crate) struct Batch<'a> {
     db: &'a Db,
     writes: BackendBatch<'a>,
     rows: usize,
-    /// Pieces that a row of this batch refers to.
+    /// Guards for the chunks (pieces) of large values that this batch's rows refer to.
     named: Vec<Arc<PiecesGuard>>,
     deletes_pieces: bool,
     /// The next free number of each counter that this batch has advanced.

@@ -24,7 +24,7 @@ pub(crate) struct UnreadableRange {
 }
 
 impl UnreadableRange {
-    /// A whole family, any row of which may be gone.
+    /// A range that covers a whole column family, for when any of its rows may be lost.
     pub(crate) const fn anywhere_in(family: Cf) -> Self {
         Self { family, after: None, before: None, detail: String::new() }
     }

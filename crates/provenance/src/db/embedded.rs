@@ -13,7 +13,7 @@ use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, prefix_end};
 
-/// No key of a family with a prefix filter is longer.
+/// Maximum key length in column families that have a prefix filter.
 const FILTERED_KEY_BYTES_MAX: usize = 64;
 
 pub(super) struct RocksBackend {

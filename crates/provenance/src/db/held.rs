@@ -27,7 +27,7 @@ impl StoredBytes {
     }
 }
 
-/// In the durable queue: a byte string is the value itself, a map names its pieces.
+/// Encoding for the durable queue: an inline value is a CBOR byte string, and a reference to stored pieces is a map.
 impl<C> Encode<C> for StoredBytes {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), EncodeError<W::Error>> {
         match self {
@@ -65,7 +65,7 @@ impl Db {
 }
 
 impl Batch<'_> {
-    /// Looks up in one round trip what [`Batch::hold`] would look up for each of these keys.
+    /// Reads in one round trip which of these keys already have a chunked value, which [`Batch::hold`] needs to know.
     pub(crate) fn prefetch_piece_refs(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
         if self.db().databases().is_some() {
             let keys = keys.map(|key| large_key(cf, key)).collect::<Result<Vec<_>>>()?;

@@ -26,7 +26,7 @@ impl Default for StoreOptions {
     }
 }
 
-/// Smaller values stay in the tree. An ordinary object of 1 kB is a blob, which compaction seldom rewrites.
+/// Minimum size of a value stored in a blob file instead of the LSM tree. Compaction seldom rewrites blobs.
 const BLOB_BYTES_MIN: u64 = 512;
 const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// The oldest fraction of blob files that compaction garbage-collects. Keys are random, so every compaction touches all of them,
@@ -34,7 +34,7 @@ const BLOB_FILE_BYTES: u64 = 64 << 20;
 const BLOB_GC_AGE_CUTOFF: f64 = 0.05;
 /// Maximum number of level-0 tables of pieces before writes stall.
 const PIECE_TABLES_MAX: i32 = 10_000;
-/// A block larger than its shard never stays in the cache, and the filter of a full table has about 2 MB.
+/// Few cache shards, because a block larger than its shard is never cached, and a full table's filter has about 2 MB.
 const CACHE_SHARD_BITS: i32 = 1;
 /// Memtables of all families share one budget, and each takes memory in blocks of this size however little it holds.
 const ARENA_BLOCK_BYTES: usize = 64 << 10;

@@ -94,7 +94,7 @@ impl Drop for PiecesGuard {
             return;
         }
         if let Err(error) = self.db.write_unsynced(|batch| batch.delete_pieces(&self.id)) {
-            tracing::debug!(%error, "cannot delete unused pieces; they are removed at the next start");
+            tracing::debug!(%error, "cannot delete unused chunks of a large value; they are removed at the next start");
         }
     }
 }

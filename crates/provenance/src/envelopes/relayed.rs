@@ -16,7 +16,7 @@ use crate::objects::{EnvelopeKey, payload_context};
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
 use crate::schema::{Cf, Key, LogNumber, last_number};
 
-/// First byte of the keys of [`Cf::EnvelopeExpiry`] that list the derived envelopes of one batch. Other keys start with a time.
+/// First key byte of the [`Cf::EnvelopeExpiry`] rows for envelopes that are re-encrypted on demand. Other keys start with a time.
 const RUN: u8 = 0xff;
 
 /// The leaf whose stored object an envelope is re-encrypted from.

@@ -14,7 +14,7 @@ use crate::error::Result;
 
 /// The nonce for a secret that is not split into pieces. It may be constant, because each key encrypts only one secret.
 const WHOLE_NONCE: [u8; NONCE_LEN] = [0; NONCE_LEN];
-/// For the key of the envelope that the secret came in. The nonces of pieces start with zeroes.
+/// The nonce for encrypting the key of the secret's envelope. It cannot collide with piece nonces, which start with zeroes.
 const ENVELOPE_KEY_NONCE: [u8; NONCE_LEN] = [0xff; NONCE_LEN];
 
 /// Encrypts or decrypts one secret, with a key that is used for no other.
@@ -29,15 +29,15 @@ impl PieceCipher {
         self.seal_as(CiphertextLayout::Pieces, segment_nonce(number, is_last), plain)
     }
 
-    /// Encrypts a secret that has no pieces. Consumes the cipher, because the nonce is that of a first piece.
+    /// Encrypts a secret in one piece. Consumes the cipher, because further use could repeat the nonce.
     pub(crate) fn seal_whole(self, plain: &[u8]) -> Result<Vec<u8>> {
         self.seal_as(CiphertextLayout::Whole, WHOLE_NONCE, plain)
     }
 
-    /// Opens a piece of `len` bytes.
+    /// Decrypts one piece, whose plaintext has `len` bytes.
     ///
     /// # Errors
-    /// [`crate::StoreError::DataKeys`] unless it is this piece of this secret.
+    /// [`crate::StoreError::DataKeys`] if authentication fails, as for a piece from another position or secret.
     pub(crate) fn open(&self, number: u32, is_last: bool, len: usize, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         let encoding = if sealed.len() < len + TAG_BYTES { PlaintextEncoding::Lz4 } else { PlaintextEncoding::Plain };
         let plain = self.open_as(CiphertextLayout::Pieces, encoding, segment_nonce(number, is_last), sealed);

@@ -1,4 +1,4 @@
-//! Operations on the segment files of `erase/` that need no token.
+//! Operations on the data key files (segments) in `erase/` that do not decrypt the keys.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -50,7 +50,7 @@ pub(super) fn holding_a_key(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; S
     }
 }
 
-/// The slots of a segment that hold a key or held one, each after its big-endian id.
+/// Returns (big-endian key id, slot bytes) for each slot of a key file that holds a key or an erasure marker.
 pub(crate) fn used_slots(segment: u64, path: &Path) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let bytes = std::fs::read(path).map_err(StoreError::io(path))?;
     let slots = (segment * SLOTS_PER_SEGMENT..(segment + 1) * SLOTS_PER_SEGMENT).zip(bytes.as_chunks::<SLOT_BYTES>().0);

@@ -49,12 +49,12 @@ pub enum PostgresError {
         /// The server's message.
         detail: String,
     },
-    /// The lease is lost. The last write may or may not have happened.
+    /// The writer lease was lost. The last write may or may not have been committed.
     Lost {
         /// Why the lease was lost.
         reason: String,
     },
-    /// A write through a [`Replica`](crate::postgres::Replica).
+    /// A write was attempted on a read-only [`Replica`](crate::postgres::Replica).
     ReadOnly,
     /// The database holds no store.
     Empty {
@@ -66,7 +66,7 @@ pub enum PostgresError {
         /// The layout version in the database.
         found: i32,
     },
-    /// The store had data keys, and the database for them has none.
+    /// The store has used data keys, but the configured key database is empty.
     KeysMissing {
         /// Schema of the store.
         schema: String,
@@ -119,7 +119,7 @@ impl Diagnostic for PostgresError {
                 "start the writer first, or run `cresset migrate`",
             ),
             Self::NewerLayout { found } => Problem::hinted(
-                format!("the tables have layout {found}, which this program does not know"),
+                format!("the PostgreSQL tables have layout version {found}, which this program does not support"),
                 "install the newer `cresset`",
             ),
             Self::KeysMissing { schema } => Problem::hinted(

@@ -1,4 +1,4 @@
-//! Writes the files of a bundle into a directory or one tar archive, and lists them in the manifest.
+//! Writes the files of an audit bundle into a directory or one tar archive, and lists them in the manifest.
 
 use std::fs::File;
 use std::io::{self, BufWriter};
@@ -10,7 +10,7 @@ use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH, 
 
 use crate::error::{Result, StoreError};
 
-/// Where a bundle goes.
+/// Where an audit bundle is written.
 #[derive(Clone, Copy, Debug)]
 pub enum BundleDestination<'p> {
     /// A directory that is empty or absent.

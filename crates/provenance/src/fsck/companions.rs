@@ -223,6 +223,6 @@ fn was_shared(store: &Store, own: &LogId, index: LeafIndex) -> bool {
         || (index.0 + 1..)
             .map(kind)
             .find(|kind| !matches!(kind, Ok(LeafKind::KeyGrant)))
-            // Peers that can fill a gap also have the envelopes.
+            // If the leaf was lost to damage, assume that it was shared: peers that can resend it also have its envelope.
             .is_some_and(|kind| matches!(kind, Ok(LeafKind::Publish) | Err(StoreError::Gap { .. })))
 }

@@ -60,7 +60,7 @@ pub(super) fn check(
     check.end(edges);
 }
 
-/// The apparent size of a log: the largest one implied by its bundles, tail or edges.
+/// The apparent size of a log: the largest one implied by its stored leaves or its partial Merkle tiles.
 pub(super) fn extent(store: &Store, number: LogNumber) -> u64 {
     let last = |cf| store.db.last_key(cf, Key::log(number).as_ref()).ok().flatten().and_then(|key| last_number(&key));
     let bundles = last(Cf::Bundle).map_or(0, |bundle| (bundle + 1) * BUNDLE_LEAVES);
@@ -126,7 +126,7 @@ impl LogChecker<'_> {
         self.tree(hashes, false)
     }
 
-    /// Checks leaves against their headers, openings and audit parts.
+    /// Checks leaves against their envelope headers, commitment openings and auditor-only data.
     fn entries(&mut self, range: &Range<u64>, rows: Vec<StoredRow>) {
         let openings = match self.openings(range) {
             Ok(openings) => openings,
@@ -177,7 +177,7 @@ impl LogChecker<'_> {
     fn audit_parts(&mut self, range: &Range<u64>, openings: &BTreeMap<u64, Opening>) {
         let mut from = LeafIndex(range.start);
         loop {
-            // One at a time: the audit part of a RELEASE may have megabytes.
+            // Read one at a time, because a release's decision table can take megabytes.
             let fault = match self.store.logs.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop()) {
                 Ok(Some((index, audit))) if index.0 < range.end => {
                     from = LeafIndex(index.0 + 1);

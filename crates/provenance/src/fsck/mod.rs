@@ -29,7 +29,7 @@ pub struct FsckOptions<'a> {
     pub consortium: ConsortiumId,
     /// The log that this hub writes.
     pub own: LogId,
-    /// Whether a note is signed by the keys that the roster gives its log.
+    /// Returns whether a checkpoint is signed by the keys that the roster lists for its log.
     pub is_signed: &'a (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
     /// Called with progress updates.
     pub progress: &'a (dyn Fn(FsckProgress<'_>) + Sync),

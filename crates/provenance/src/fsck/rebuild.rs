@@ -28,8 +28,7 @@ const BUNDLES_PER_BATCH: u64 = 64;
 const NUMBERS_SKIPPED: u64 = 1 << 40;
 
 impl Store {
-    /// Marks bundles to be fetched. Leaves that are wrong are dropped at once; where only openings are missing, the leaves
-    /// stay.
+    /// Marks a leaf range to be fetched again. Corrupt leaves are deleted; those that only lack a commitment opening are kept.
     pub(super) fn open_gaps(&self, log: LogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
         let mut batch = self.db.batch();
         for bundle in range.start / BUNDLE_LEAVES..range.end.div_ceil(BUNDLE_LEAVES) {
@@ -42,7 +41,7 @@ impl Store {
         batch.commit()
     }
 
-    /// Drops the leaves from `size` on. Openings stay: they are the same when the leaves come back.
+    /// Truncates the log to `size` leaves. Keeps the commitment openings, which are valid again once the leaves are refetched.
     pub(super) fn cut_back(&self, log: LogNumber, size: TreeSize) -> Result<()> {
         let prefix = Key::log(log);
         let bundle = size.0 / BUNDLE_LEAVES;
@@ -70,7 +69,7 @@ impl Store {
         })
     }
 
-    /// Writes tiles and edges from the leaves; for a gap, from the hashes that the old tile still has.
+    /// Rebuilds the Merkle tiles from the leaves. For lost leaves, reuses the hashes in the old tile.
     pub(super) fn compute_tree(&self, log: LogNumber) -> Result<()> {
         let size = self.stored_leaf_count(log)?;
         let mut edges = EdgeTiles::default();
@@ -154,7 +153,7 @@ impl Store {
         self.db.write(|batch| batch.put(Cf::Cursor, OWN_LOG_LOST, [1]))?;
         let signed = self.compute_notes(log, plan)?;
         let _ = self.set_aside_unsigned(&plan.own).inspect_err(|error| {
-            tracing::warn!(%error, "leaves that were never signed cannot be queued again");
+            tracing::warn!(%error, "cannot requeue this hub's unsigned log entries during the repair");
         });
         let lost = signed.0..self.stored_leaf_count(log)?.max(signed.0);
         let prefix = Key::log(log);
@@ -193,7 +192,7 @@ impl Store {
 
     fn index_bundle(&self, batch: &mut Batch<'_>, log: LogNumber, range: &Range<u64>) -> Result<()> {
         let Ok(rows) = self.logs.stored_rows(log, range.clone()) else {
-            // The headers of a gap are known when it is filled.
+            // For lost leaves, index only the hashes. Their envelope headers are indexed once they are refetched.
             for (index, hash) in (range.start..).zip(self.hashes(log, range)?) {
                 Logs::put_indexes(batch, log, LeafIndex(index), &hash, None);
             }

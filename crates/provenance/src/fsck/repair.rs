@@ -83,7 +83,7 @@ impl Store {
         let found = store.fsck(plan)?;
         if skipped {
             lost.push(StoreFinding::lost("newest writes"));
-            // A leaf can survive without its opening if a later write copied it into a bundle.
+            // Any commitment opening may be lost too: a later write can have preserved a leaf without its opening.
             holes.push(UnreadableRange::anywhere_in(Cf::Opening));
             holes.push(UnreadableRange::anywhere_in(Cf::Change));
         }

@@ -16,7 +16,7 @@ pub struct FsckReport {
     pub leaves: u64,
     /// Heads compared with the tree.
     pub heads: u64,
-    /// Openings compared with their leaves.
+    /// Number of commitment openings checked against their leaves.
     pub openings: u64,
     /// Envelopes compared with their headers.
     pub envelopes: u64,
@@ -44,9 +44,9 @@ pub struct StoreFinding {
 pub enum StorePart {
     /// Leaves and headers.
     Leaves,
-    /// Openings.
+    /// Commitment openings: the records that the leaves commit to.
     Openings,
-    /// Audit parts.
+    /// Auditor-only data of leaves, such as policy decision tables.
     AuditParts,
     /// Tiles and the tree's right edge.
     Tiles,

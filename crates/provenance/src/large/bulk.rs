@@ -42,7 +42,7 @@ impl SpoolWriter {
         Ok(Self { cutter: PieceSplitter::default(), pieces: PieceWriter::new(db)? })
     }
 
-    /// Waits until everything is on disk, if it was too long for memory.
+    /// Finishes the value. If it was spilled to disk, waits until it is durable.
     ///
     /// # Errors
     /// A disk error. The pieces are then deleted.

@@ -46,7 +46,7 @@ pub(crate) struct Executor {
     next_ticket: u64,
     appends: BTreeMap<AppendTicket, InFlightAppend>,
     keyed: BTreeMap<PublishKey, AppendTicket>,
-    /// The newest HEADS leaf.
+    /// The ticket of the newest HEADS leaf, in which this hub confirms other hubs' log heads.
     heads: Option<AppendTicket>,
     signing: Option<(Checkpoint, UnixSeconds)>,
     sign_us: u64,
@@ -402,7 +402,7 @@ impl Executor {
     fn announce(&mut self, checkpoint: SignedCheckpoint, first: LeafIndex, before: Frontier) {
         let entries = match self.flushed.take() {
             Some(entries) => entries,
-            // A resumed flush was persisted by an earlier run.
+            // The entries are not in memory if they were persisted before a restart, so read them from the store.
             None => match self.store.logs.entries(&self.log, first.0..checkpoint.checkpoint.size.0) {
                 Ok(entries) => entries,
                 Err(fault) => return (self.events)(WriterEvent::StorageTrouble(fault)),

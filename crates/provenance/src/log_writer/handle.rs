@@ -47,7 +47,7 @@ struct WriterThread {
 const MESSAGES_MAX: usize = 4_096;
 
 impl LogWriter {
-    /// Reads this hub's log's state, opens the fence and starts the thread.
+    /// Loads the state of this hub's log, opens its anti-rollback fence, and starts the writer thread.
     ///
     /// # Errors
     /// [`StoreError::Locked`] if another writer holds the fence; [`StoreError::Inconsistent`] if head and tiles disagree.
@@ -198,7 +198,7 @@ impl LogWriter {
         receiver.recv().unwrap_or(AppendResponse::Unavailable)
     }
 
-    /// Signs the leaves appended so far without waiting for the normal lane's interval.
+    /// Signs the leaves appended so far, without waiting for the normal batching interval.
     pub fn flush_soon(&self) {
         self.send(WriterMessage::FlushSoon);
     }
@@ -222,7 +222,7 @@ impl LogWriter {
         self.send(WriterMessage::RosterChanged { keys, active_hubs });
     }
 
-    /// Overrides the start-up check. The caller has logged the approval of two local operators.
+    /// Allows signing without the start-up rollback check. The caller has logged the approval of two local operators.
     pub fn override_gate(&self) {
         self.send(WriterMessage::Override);
     }

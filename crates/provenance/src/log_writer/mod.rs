@@ -1,4 +1,4 @@
-//! The thread that writes this hub's log, using the database, the fence and the token.
+//! The thread that appends to this hub's log, advances the anti-rollback fence, and has the key store sign checkpoints.
 //!
 //! A hung token blocks neither callers nor this thread: both signatures are made by threads of their own.
 
@@ -37,13 +37,13 @@ pub use self::{
 /// A leaf to append, with everything that must be durable together with it.
 #[derive(Debug)]
 pub struct NewLeaf {
-    /// The leaf, with its encoded header and public opening.
+    /// The leaf, with its encoded envelope header and, if public, its commitment opening.
     pub entry: Entry,
-    /// The private opening, which is only stored locally.
+    /// The private commitment opening (the record that the leaf commits to). Only stored locally.
     pub opening: Option<Opening>,
-    /// The audit part, which is only stored locally.
+    /// Auditor-only data, such as a policy decision table. Only stored locally.
     pub audit: Option<AuditPart>,
-    /// The envelope whose header digest is the leaf's binding.
+    /// The encrypted envelope whose header digest the leaf contains.
     pub envelope: Option<SpooledBytes>,
     /// This hub's copy of the object. The writer fills in its leaf index.
     pub object: Option<NewObject>,
@@ -51,7 +51,7 @@ pub struct NewLeaf {
     pub deliveries: Vec<Delivery>,
     /// Idempotency key.
     pub publish_key: Option<PublishKey>,
-    /// Queued statements that this slot leaf covers and removes from the queue.
+    /// For a time-slot leaf: the queued statements (receipts) that it records, to be removed from the queue.
     pub statements: Vec<QueueNumber>,
 }
 
@@ -95,7 +95,7 @@ pub enum AppendResponse {
     },
     /// Too many leaves await signing; retry later. Nothing was accepted.
     Busy,
-    /// The append exceeds the limits of one flush. Nothing was accepted.
+    /// The append is too large for one signed batch. Nothing was accepted.
     TooLarge,
     /// The leaves did not become durable in time, but still may. Retrying with the same key is safe.
     Unavailable,
@@ -106,11 +106,11 @@ pub enum AppendResponse {
 /// A notification or request from the writer to the rest of the hub.
 #[derive(Debug)]
 pub enum WriterEvent {
-    /// A flush is signed and stored: announce it.
+    /// A batch of leaves is signed and stored, and should be announced to peers.
     FlushSigned(FlushSigned),
     /// Ask every reachable peer for its newest head of this log and report it with [`LogWriter::peer_head`].
     AskPeers,
-    /// The start-up check is over, and signing is allowed.
+    /// The start-up rollback check is over, and signing is allowed.
     GateOpened(GateOpenReason),
     /// A peer has more of this log than this hub: pause the writer, fetch the missing leaves, and resume.
     Restored {
@@ -129,10 +129,10 @@ pub enum WriterEvent {
     /// The fence records a head that neither the disk nor enough peers have. Signing stops until the head is found, or operators
     /// confirm that it never left this hub.
     Unaccounted {
-        /// The head recorded in the fence.
+        /// The log head recorded in the anti-rollback fence.
         head: Head,
     },
-    /// Signing has stopped permanently: another writer changed the fence, or a fork was proven.
+    /// Signing has stopped permanently: another writer changed the anti-rollback fence, or a fork was proven.
     Halted,
     /// The token failed to sign. Signing is retried.
     TokenTrouble(KeyStoreError),
@@ -169,19 +169,19 @@ pub struct LogWriterConfig {
     pub log: LogId,
     /// The log's origin.
     pub origin: Origin,
-    /// The log's key periods in the current roster whose keys are in the key store.
+    /// The validity periods of the log's signing keys in the current roster, limited to keys that the key store has.
     pub keys: Vec<SigningPeriod>,
     /// Active hubs of the roster, this one included.
     pub active_hubs: usize,
     /// Signing intervals and rate limits.
     pub pace: WriterTiming,
-    /// Directory of the fence.
+    /// Directory of the anti-rollback fence file.
     pub fence_dir: PathBuf,
     /// Wall clock.
     pub clock: Arc<dyn Fn() -> UnixSeconds + Send + Sync>,
 }
 
-/// A key period of the log that this hub can sign in.
+/// The validity period of a log signing key pair that this hub holds.
 #[derive(Clone, Debug)]
 pub struct SigningPeriod {
     /// The period as listed in the roster.

@@ -16,7 +16,7 @@ use crate::schema::{Cf, Key, LogNumber, last_number};
 pub(crate) const BUNDLE_LEAVES: u64 = PACKAGE_LEAVES;
 
 impl Logs {
-    /// Full bundles become one row each; the rest stays as single rows until its bundle is full.
+    /// Writes leaves: each complete bundle of 256 as one row, and the remainder as one row per leaf.
     pub(crate) fn put_bundles(
         &self,
         batch: &mut Batch<'_>,
@@ -74,7 +74,7 @@ impl Logs {
         Ok(())
     }
 
-    /// Leaves with headers of a range within one bundle.
+    /// Reads a range of leaves with their envelope headers. The range must lie within one 256-leaf bundle.
     pub(crate) fn stored_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
         let key = Key::log(number).then_number(range.start / BUNDLE_LEAVES);
         let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
@@ -113,11 +113,11 @@ impl Logs {
         Ok(out)
     }
 
-    /// Adds the public opening, which is kept apart because it is erasable.
+    /// Builds an entry from a stored leaf by loading its public commitment opening, which is stored separately.
     pub(crate) fn complete_entry(&self, number: LogNumber, index: LeafIndex, row: StoredRow) -> Result<Entry> {
         let opening = if row.leaf.kind.opening_is_public() {
             let opening = self.db.get_row(Cf::Opening, Key::leaf(number, index))?;
-            // No public opening is ever erased: one that is missing was damaged.
+            // Public commitment openings are never erased, so a missing one means disk damage.
             Some(opening.ok_or(StoreError::Gap { first: index, end: LeafIndex(index.0 + 1) })?)
         } else {
             None

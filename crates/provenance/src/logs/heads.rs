@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::logs::Logs;
 
 impl Logs {
-    /// The newest head of every log, if all its leaves are stored. A frozen log ends at its fork.
+    /// The newest head of every log, if all its leaves are stored. A forked log ends at the fork point.
     pub fn heads(&self) -> Result<HeadsTable> {
         let mut table = HeadsTable::new();
         for record in self.logs()? {

@@ -27,7 +27,7 @@ pub enum InboxWaitReason {
     /// The envelope's bytes.
     #[n(0)]
     Envelope,
-    /// The audience key or its grant.
+    /// The group (audience) key that decrypts the envelope, or the log entry that grants it.
     #[n(1)]
     Key,
     /// Decryption and the ingress policy decision.
@@ -86,7 +86,7 @@ pub(crate) fn get(db: &Db, log: LogNumber, index: LeafIndex) -> Result<Option<In
     }
 }
 
-/// The leaves of a log, ascending.
+/// Iterates over a log's unprocessed leaves, by ascending index.
 pub(crate) fn scan(db: &Db, log: LogNumber) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
     let rows = db.scan(Cf::Inbox, Key::log(log).then_byte(0).as_ref(), None);
     let mut rows = rows.map(|row| row.and_then(parse_row)).peekable();

@@ -11,7 +11,7 @@ use crate::logs::Logs;
 use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LogNumber, last_number};
 
 const ROWS_PER_BATCH: usize = 16_384;
-/// Both kinds of keys: prefix, log and index.
+/// Key length in both leaf indexes: digest prefix, log number and leaf index.
 const INDEX_KEY_BYTES: usize = DIGEST_PREFIX_BYTES + 4 + 8;
 
 pub(crate) fn by_hash(log: LogNumber, hash: &[u8], index: LeafIndex) -> Key {

@@ -1,4 +1,4 @@
-//! Openings and audit parts: what leaves commit to. Both are erasable; the tree verifies without them.
+//! The data that leaves commit to: commitment openings and auditor-only parts. Both are erasable; the tree verifies without them.
 
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::log::backup::BackedUpLeaf;
@@ -10,7 +10,7 @@ use crate::logs::Logs;
 use crate::schema::{Cf, Key};
 
 impl Logs {
-    /// Stores the contents of an opening backup in one batch. The caller has checked each item against its leaf.
+    /// Stores private log records recovered from a backup, in one batch. The caller has checked each against its leaf.
     pub fn put_backed_up(&self, log: &LogId, leaves: &[BackedUpLeaf]) -> Result<()> {
         let number = self.number(log)?;
         let mut batch = self.db.batch();
@@ -23,22 +23,22 @@ impl Logs {
         batch.commit()
     }
 
-    /// The opening of a leaf, if it is stored.
+    /// A leaf's commitment opening (the record that it commits to), if stored.
     pub fn opening(&self, log: &LogId, index: LeafIndex) -> Result<Option<Opening>> {
         self.db.get_row(Cf::Opening, Key::leaf(self.number(log)?, index))
     }
 
-    /// The audit part of one of this hub's leaves, if it is stored.
+    /// The auditor-only data of one of this hub's leaves, if stored.
     pub fn audit_part(&self, log: &LogId, index: LeafIndex) -> Result<Option<AuditPart>> {
         self.db.get_row(Cf::Audit, Key::leaf(self.number(log)?, index))
     }
 
-    /// Openings from an index on, ascending, at most `limit`.
+    /// Up to `limit` commitment openings, in leaf order, starting at `from`.
     pub fn openings(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, Opening)>> {
         self.rows(Cf::Opening, log, from, limit)
     }
 
-    /// Audit parts from an index on, ascending, at most `limit`.
+    /// The auditor-only data of up to `limit` leaves, in order, starting at `from`.
     pub fn audit_parts(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, AuditPart)>> {
         self.rows(Cf::Audit, log, from, limit)
     }

@@ -23,7 +23,7 @@ pub struct HeadObservation {
     /// When the report was received.
     #[n(1)]
     pub heard: UnixSeconds,
-    /// Index of the HEADS leaf that confirms it, in that hub's log; absent while only reported.
+    /// Index of the leaf in the reporting hub's own log that confirms this head. `None` if it has not logged a confirmation.
     #[n(2)]
     pub confirmed_by: Option<u64>,
 }
@@ -40,7 +40,7 @@ impl Logs {
         self.db.get_row(Cf::Observation, Key::hub(hub).then(&self.number(log)?.0.to_be_bytes()))
     }
 
-    /// All observations of a log.
+    /// Each hub's last reported head of a log.
     pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>> {
         let number = self.number(log)?.0.to_be_bytes();
         let mut out = Vec::new();
@@ -89,7 +89,7 @@ impl Logs {
         Ok(frozen.filter_map(|(log, rows)| Some((log, TreeSize(last_number(&rows.first()?.0)?)))).collect())
     }
 
-    /// Evidence against all logs, by log id and size.
+    /// The fork evidence of all logs, sorted by log id and size.
     pub fn all_evidence(&self) -> Result<Vec<(LogId, TreeSize, Vec<u8>)>> {
         let rows = self.db.scan(Cf::Evidence, &[], None);
         rows.map(|row| {
@@ -100,7 +100,7 @@ impl Logs {
         .collect()
     }
 
-    /// Evidence against a log, by size.
+    /// The evidence that a log has forked, sorted by size.
     pub fn evidence(&self, log: &LogId) -> Result<Vec<(TreeSize, Vec<u8>)>> {
         let rows = self.db.scan(Cf::Evidence, log.as_bytes(), None);
         rows.map(|row| row.map(|(key, value)| (TreeSize(last_number(&key).unwrap_or_default()), value.into_vec())))

@@ -99,7 +99,7 @@ impl EdgeTiles {
         Ok(out)
     }
 
-    /// Hashes of the tile of a level that is not full.
+    /// The hashes in the partial (rightmost) tile of a level.
     pub(crate) fn level(&self, level: u8) -> &[NodeHash] {
         self.levels.get(usize::from(level)).map(Vec::as_slice).unwrap_or_default()
     }
@@ -224,13 +224,13 @@ fn expand(hashes: Vec<NodeHash>) -> ExpandedTile {
     std::iter::successors(Some(hashes), |below| (below.len() > 1).then(|| pair_up(below))).collect()
 }
 
-/// Roots of the complete pairs.
+/// Hashes adjacent pairs into their parent nodes, ignoring an odd last hash.
 fn pair_up(hashes: &[NodeHash]) -> Vec<NodeHash> {
     let (pairs, _) = hashes.as_chunks::<2>();
     pairs.iter().map(|[left, right]| node_hash(left, right)).collect()
 }
 
-/// Root over a power of two of hashes.
+/// The Merkle root of `hashes`, whose length must be a power of two.
 fn perfect_root(hashes: &[NodeHash]) -> NodeHash {
     let mut row = pair_up(hashes);
     while row.len() > 1 {
@@ -261,7 +261,7 @@ fn concat(hashes: &[NodeHash]) -> Vec<u8> {
     hashes.iter().flat_map(|hash| hash.0).collect()
 }
 
-/// Hashes of a damaged bundle as the tree still has them.
+/// Reads the hashes of damaged leaves from the Merkle tiles, if they survive there.
 pub(crate) fn hashes_in_tree(db: &Db, number: LogNumber, range: &Range<u64>) -> Option<Vec<NodeHash>> {
     let hashes = if range.end - range.start == BUNDLE_LEAVES {
         stored_tile(db, number, 0, range.start / BUNDLE_LEAVES).ok()??

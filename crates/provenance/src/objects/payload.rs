@@ -87,7 +87,7 @@ pub struct PayloadWriter {
 }
 
 impl PayloadWriter {
-    /// Waits until everything is on disk, if it was too long for memory.
+    /// Finishes the payload. If it was spilled to disk, waits until it is durable.
     ///
     /// # Errors
     /// A disk error. The pieces are then deleted.

@@ -1,4 +1,4 @@
-//! Opening a [`Store`] in PostgreSQL, and its fence and data keys on either back end.
+//! Opens a [`Store`] in PostgreSQL, as the writer or as a read-only replica.
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError};

@@ -4,7 +4,7 @@ use super::connection::{Connection, READ_TIMEOUT};
 use super::servers::Servers;
 use crate::error::PostgresError;
 
-/// `idle_session_timeout`, which ends the lock of a paused writer, came with this version.
+/// Minimum PostgreSQL version. It added `idle_session_timeout`, which releases the lock of a stalled writer.
 const VERSION_MIN: i32 = 14;
 
 const QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, current_setting('fsync'),
@@ -52,7 +52,7 @@ fn judge(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<()
     let refuse = |reason, remedy| Err(PostgresError::Unsafe { host: status.primary.clone(), reason, remedy });
     let commit = status.synchronous_commit.as_str();
     if status.version < VERSION_MIN {
-        let reason = format!("version {} cannot time out a paused writer", status.version);
+        let reason = format!("version {} lacks idle_session_timeout", status.version);
         return refuse(reason, "use version 14 or later");
     }
     if fsync != "on" {

@@ -22,7 +22,7 @@ pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 
 type Job = Box<dyn FnOnce(&mut Session) + Send>;
 
-/// Closes when it is dropped, once its current job has ended.
+/// A PostgreSQL connection on its own thread. Dropping it closes the connection once the current job has ended.
 pub(super) struct Connection {
     jobs: Sender<Job>,
     /// Index in `hosts`.
@@ -37,7 +37,7 @@ pub(super) struct Session {
 
 #[derive(Clone, Debug)]
 pub(super) struct PgSessionError {
-    /// Set if the server itself reported it.
+    /// The SQLSTATE, if the error came from the server.
     pub(super) code: Option<SqlState>,
     /// The transaction was rolled back, and the session goes on.
     pub(super) is_rolled_back: bool,
@@ -47,7 +47,7 @@ pub(super) struct PgSessionError {
 }
 
 impl Connection {
-    /// `permit` is held for as long as the thread lives.
+    /// Connects on a new thread, which holds `permit` until it exits.
     pub(super) fn open(
         mut config: Config,
         tls: MakeRustlsConnect,
@@ -74,7 +74,7 @@ impl Connection {
         Ok(Self { jobs, server })
     }
 
-    /// After a timeout the job may still be running: drop the connection.
+    /// Runs a job on the connection's thread. After a timeout the job may still be running, so drop the connection.
     pub(super) fn run<T: Send + 'static>(
         &self,
         timeout: Duration,
@@ -112,7 +112,7 @@ impl Session {
     }
 
     pub(super) fn query_one(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, PgSessionError> {
-        self.query(sql, parameters)?.pop().ok_or_else(|| PgSessionError::new("a row that must exist is missing"))
+        self.query(sql, parameters)?.pop().ok_or_else(|| PgSessionError::new("the query returned no row"))
     }
 
     /// Runs one statement as a transaction. Fails on a warning, the only sign that the wait for the standby was cancelled.

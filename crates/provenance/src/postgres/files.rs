@@ -11,7 +11,7 @@ pub const FILE_NAME_BYTES_MAX: usize = 512;
 /// Largest file.
 pub const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// What an embedded hub keeps in its data directory, such as rosters and accounts. Stored unencrypted.
+/// Files stored unencrypted in PostgreSQL instead of the data directory, such as rosters and accounts.
 ///
 /// Calls fail with [`PostgresError::Unavailable`] if no server responds, and [`PostgresError::Lost`] once the lease is lost.
 #[derive(Clone)]

@@ -19,7 +19,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(100);
 const RECONNECT_PERIOD: Duration = Duration::from_millis(500);
 /// Reads switch away from a server that is unresponsive or lagging for longer than this.
 const TOLERANCE: Duration = Duration::from_secs(2);
-/// Positions of the primary that are remembered: at least a minute of them.
+/// Number of the primary's commit positions kept to measure replication lag: at least one minute's worth.
 const HISTORY_MAX: usize = 600;
 const COUNTERS_BYTES_MAX: usize = 1 << 16;
 /// A primary that fails in the middle of a WAL record leaves its standbys with bytes that they can never replay. Then the proof is that
@@ -29,7 +29,7 @@ const HAS_REPLAYED: &str = "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last
     SELECT FROM pg_stat_activity
     WHERE backend_type = 'startup' AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))";
 
-/// Which server a replica reads while both kinds are up to date.
+/// Whether a read-only process prefers the primary or a standby when both are up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFrom {
     /// The primary: a write is visible as soon as it is acknowledged.
@@ -156,7 +156,7 @@ impl Follower {
         }
         let read = self.pool.server();
         let best = state.answering().min_by_key(|(server, poll)| {
-            // Among servers that are all behind, the one with the most commits.
+            // If every server lags, choose the one with the most commits.
             let behind =
                 (state.lag_of(&poll.counters) > TOLERANCE).then(|| std::cmp::Reverse(poll.counters.position()));
             (behind, poll.role != self.preference, *server != read)
@@ -263,7 +263,7 @@ fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<
         })?;
     let epoch = epoch.unsigned_abs();
     let counters = row.and_then(|row| codec::decode::<CommitCounters>(&row, COUNTERS_BYTES_MAX).ok());
-    // Until a new writer's first commit, the row is its predecessor's.
+    // Ignore counters from an earlier epoch: the previous writer's row remains until the new writer's first commit.
     let counters = counters.filter(|counters| counters.epoch == epoch).unwrap_or_else(|| CommitCounters::new(epoch));
     let role = if is_standby { ReadFrom::Standby } else { ReadFrom::Primary };
     Ok(ServerPoll { started, role, has_replayed, layout, counters })

@@ -18,7 +18,7 @@ use crate::schema::{SLOTS_PER_SEGMENT, last_number, range_end};
 const KEK: (&str, &[u8]) = (KEY_SLOTS[0], &[]);
 /// A marker in the main database that distinguishes a new store from one with a misconfigured key database.
 const HAS_KEYS: &[u8] = b"has-data-keys";
-/// Row of the main database while the keys have come from a backup and no writer has run since.
+/// A marker in the main database: the data keys were restored from a backup, and no writer has run since.
 const RESTORED: &[u8] = b"restored";
 
 pub(crate) struct KeySlots(Databases);

@@ -8,7 +8,7 @@ pub(super) const LAYOUT: i32 = 1;
 
 /// Name -> content.
 pub(super) const FILES: &str = "file";
-/// Name of the fence's file -> its content.
+/// Anti-rollback fences: file name -> content.
 pub(crate) const FENCES: &str = "fence";
 /// Rows about the database itself, which a migration does not copy.
 pub(super) const STATE: &str = "state";

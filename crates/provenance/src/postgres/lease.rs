@@ -76,7 +76,7 @@ impl Lease {
     }
 }
 
-/// Becomes the writer of one database, and starts to scrub it in the background.
+/// Becomes the writer of one database, and starts the background removal of erased rows from its files.
 fn acquire_writer(servers: &Arc<Servers>, loss: &Arc<LeaseLoss>) -> Result<Option<Arc<Writer>>, PostgresError> {
     let Some(writer) = Writer::try_acquire(servers, loss)? else { return Ok(None) };
     scrub::start(&writer)?;

@@ -11,7 +11,7 @@ use super::tables::Tables;
 use crate::error::PostgresError;
 use crate::schema::range_end;
 
-/// Most scans end within a few rows.
+/// Rows in the first page. Small, because most scans end within a few rows.
 const FIRST_PAGE_ROWS: usize = 8;
 const PAGE_ROWS_MAX: usize = 4_096;
 const GROWTH: usize = 4;
@@ -103,7 +103,7 @@ impl Iterator for PagedRows<'_> {
     }
 }
 
-/// Values beyond the page's bytes are `NULL`, and are not read.
+/// Builds the SQL for one page. Values beyond the page's byte budget are returned as `NULL` without being read.
 fn rows_query(family: &str, order: &str) -> String {
     format!(
         "SELECT key, CASE WHEN sum(octet_length(value)) OVER (ORDER BY key {order} ROWS UNBOUNDED PRECEDING)

@@ -7,7 +7,7 @@ use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOU
 use super::lock;
 use super::servers::{ConnectionPurpose, Servers};
 
-/// Several processes fit into PostgreSQL's default of 100 connections.
+/// Pool size. Small enough for several processes to share PostgreSQL's default limit of 100 connections.
 const CONNECTIONS_MAX: usize = 8;
 
 pub(super) struct Pool {

@@ -12,7 +12,7 @@ use super::writes::{PostgresBatch, TouchedKeys};
 use super::{Row, lock};
 use crate::schema::range_end;
 
-/// A prefix with more or longer rows is read when it is needed.
+/// Prefetch limits per key prefix. A prefix with more or longer rows is read on demand instead.
 const ROWS_MAX: usize = 4;
 const VALUE_BYTES_MAX: usize = 4 << 10;
 

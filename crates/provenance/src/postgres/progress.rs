@@ -38,7 +38,7 @@ pub(super) struct CommitCounters {
     files: u64,
     #[n(4)]
     sightings: u64,
-    /// The events of the last changes that `sightings` counts.
+    /// The events whose sightings changed most recently.
     #[n(5)]
     sighted: Vec<ObjectUuid>,
     #[n(6)]
@@ -50,7 +50,7 @@ impl CommitCounters {
         Self { epoch, ..Self::default() }
     }
 
-    /// Orders all commits.
+    /// The epoch and commit number, which order the commits of all writers.
     pub(super) const fn position(&self) -> (u64, u64) {
         (self.epoch, self.commits)
     }

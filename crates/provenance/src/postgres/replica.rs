@@ -25,7 +25,7 @@ impl Replica {
         preference: ReadFrom,
     ) -> Result<Self, PostgresError> {
         let main = Follower::start(main, preference)?;
-        // A key must be there as soon as its object is, which a standby of another cluster cannot promise.
+        // Read keys from their primary: a standby of the key database could lack the key of an object that is already visible.
         let keys = keys.map_or_else(|| Ok(Arc::clone(&main)), |keys| Follower::start(keys, ReadFrom::Primary))?;
         Ok(Self { main, keys })
     }

@@ -31,7 +31,7 @@ pub(super) fn start(writer: &Arc<Writer>) -> Result<(), PgSessionError> {
     let loss = Arc::clone(&writer.loss);
     let writer = Arc::downgrade(writer);
     std::thread::Builder::new().name("postgres-scrub".into()).spawn(move || {
-        // Requests wait for a period: a rewrite keeps the rows that a running statement can still see.
+        // Delay each request by one period, because a table rewrite keeps rows that a running statement can still see.
         let mut waiting = Vec::new();
         while loss.wait(PERIOD).is_none()
             && let Some(writer) = writer.upgrade()
@@ -78,7 +78,7 @@ fn try_rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), Postgre
                 kept.insert(*family);
             }
         }
-        // The write-ahead log has the keys, too. Without the privileges, it keeps them until it is retired anyway.
+        // Erased keys are also in the write-ahead log, so try to recycle it. Without privileges, they stay until normal recycling.
         if by_family.keys().any(|family| KEY_SLOTS.contains(family) && !kept.contains(family)) {
             ["SELECT pg_switch_wal()", "CHECKPOINT"].iter().for_each(|sql| drop(session.client.batch_execute(sql)));
         }
@@ -92,7 +92,7 @@ fn try_rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), Postgre
     kept.first().map_or(Ok(()), |family| Err(PostgresError::ErasedRowsKept { table: format!("rows_{family}") }))
 }
 
-/// Returns whether nothing is left to do for the requests with these keys.
+/// Rewrites a table to remove erased rows from its files. Returns whether `requests` need no further attempt.
 ///
 /// `VACUUM FULL` copies deleted rows that some transaction might still see, and records its horizon as `relfrozenxid`. A request is
 /// committed with its erasure or after it, so the rows are gone if every request is older than that horizon.

@@ -20,7 +20,7 @@ use crate::pinning::PinningVerifier;
 
 /// After this much silence, the server ends the lock's session and either side closes a connection.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// Threads per server. Each attempt at a frozen server leaves one waiting.
+/// Maximum connection threads per server. Each attempt to reach a hung server leaves one thread blocked.
 const THREADS_MAX: usize = 64;
 /// Forces index scans regardless of statistics, and suppresses server messages below warning level.
 const SESSION_OPTIONS: &str = "-c enable_seqscan=off -c enable_bitmapscan=off -c jit=off \
@@ -91,7 +91,7 @@ impl Servers {
         let Server { address, threads, .. } =
             self.servers.get(server).ok_or_else(|| PgSessionError::new("unknown server"))?;
         if Arc::strong_count(threads) > THREADS_MAX {
-            return Err(PgSessionError::new("earlier connections are still waiting for an answer"));
+            return Err(PgSessionError::new("too many connections to this server are hanging"));
         }
         let mut config = Config::new();
         config

@@ -13,7 +13,7 @@ const SCHEMA_BYTES_MAX: usize = 40;
 /// The databases of one hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Holds the store, the fence and the files.
+    /// The main database, which holds the store, the anti-rollback fence and the shared files.
     pub database: DatabaseSettings,
     /// A separate database for the data keys. If it has no WAL archive or backups, erasure also covers the backups of `database`.
     pub key_database: Option<DatabaseSettings>,
@@ -61,7 +61,7 @@ impl DatabaseSettings {
     /// Validates the settings and returns the servers.
     pub(super) fn addresses(&self) -> Result<Vec<Address>, PostgresError> {
         if !(1..=HOSTS_MAX).contains(&self.hosts.len()) {
-            return Err(invalid("hosts", format!("name 1 to {HOSTS_MAX} servers")));
+            return Err(invalid("hosts", format!("expected 1 to {HOSTS_MAX} servers")));
         }
         for (setting, value) in [("name", &self.name), ("user", &self.user)] {
             if value.is_empty() {

@@ -27,7 +27,7 @@ const HARMLESS: [&str; 3] = ["22", "53", "54"];
 /// The commit timeout grows by one second per this many bytes.
 const BYTES_PER_SECOND_MIN: usize = 256 << 10;
 
-/// Why a lease has ended. Its writers share it.
+/// The reason why a writer lease ended, shared by the writers of the main and key databases.
 #[derive(Default)]
 pub(super) struct LeaseLoss {
     reason: Mutex<Option<String>>,
@@ -56,7 +56,7 @@ impl LeaseLoss {
         waited.unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
-    /// Returns the first reason.
+    /// Records why the lease was lost, unless a reason is already set. Returns the recorded reason.
     fn record(&self, reason: String) -> String {
         let first = lock(&self.reason).get_or_insert(reason).clone();
         self.happened.notify_all();

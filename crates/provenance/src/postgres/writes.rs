@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::connection::{PgSessionError, Session};
 
-/// When a commit returns.
+/// How durable a commit must be before the call returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Durability {
     /// Once it is on disk, and on the disk of a synchronous standby.

@@ -57,7 +57,7 @@ impl Queues {
         Ok(count)
     }
 
-    /// Puts a mirrored leaf whose object was rejected back into the inbox, and deletes its opening.
+    /// Requeues another hub's leaf whose object was rejected, and deletes its commitment opening so that it is processed again.
     pub fn reopen_refused(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let leaf = Key::leaf(self.logs.number(log)?, index);
         let mut batch = self.db.batch();

@@ -1,4 +1,4 @@
-//! The review, hold and contribution queues. Each entry has a summary and may have a document, encrypted under its own data key.
+//! Queues for reviews, delayed publishes and drafts. Each entry has a summary, and may have a separately encrypted document.
 
 use std::io::Write;
 
@@ -194,7 +194,7 @@ impl Queues {
         Ok(Some((key, held)))
     }
 
-    /// Applies a reviewer's decision on a held object, and queues the statement for its owner.
+    /// Applies a reviewer's decision on an object held for review, and queues a receipt (statement) for the publishing hub.
     ///
     /// # Errors
     /// [`StoreError::UnknownLog`], I/O errors; the call can be repeated.

@@ -1,5 +1,5 @@
-//! Statements that wait for a slot leaf. Those of one batch share a row, whose key is the number of the last and a zero byte.
-//! A row of schema 6 has one statement, and only its number as key.
+//! Statements (receipts) that await the log's next time-slot leaf. Those of one batch share a row, keyed by the last number and a
+//! zero byte. In schema 6, each row has one statement, keyed by its number alone.
 
 use std::collections::BTreeSet;
 

@@ -28,7 +28,7 @@ impl RecentChanges {
         self.end += 1;
     }
 
-    /// Records a change to any number of events.
+    /// Records a change that may affect any event.
     pub(crate) fn record_all(&mut self) {
         self.events.clear();
         self.end += 1;

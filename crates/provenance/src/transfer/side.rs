@@ -29,7 +29,7 @@ pub(super) struct MigrationSide<'a> {
     rest: KeyAndFenceStorage<'a>,
 }
 
-/// Where data keys and fences are.
+/// Where the data keys and anti-rollback fences are stored.
 enum KeyAndFenceStorage<'a> {
     Directories(EmbeddedStorePaths<'a>),
     Tables(&'a Databases, KeySlots),
