@@ -6,7 +6,7 @@ use cresset_protocol::signing::P384PublicKey;
 pub(crate) fn ec_point(value: &[u8]) -> Option<P384PublicKey> {
     const POINT_LEN: u8 = 97;
     let point = match value {
-        // DER OCTET STRING of 97 bytes. A bare point opens with 0x04 as well, but then has one length only.
+        // A DER OCTET STRING of 97 bytes. A bare point also starts with 0x04, so the length tells them apart.
         [0x04, POINT_LEN, point @ ..] if point.len() == P384PublicKey::LEN => point,
         _ => value,
     };

@@ -19,7 +19,7 @@ impl KeyStoreHealth {
             Err(KeyStoreError::LoginUnanswered) => {
                 Some("a login got no response and the token reports a failed attempt: log in to it once by hand")
             }
-            Err(error) if error.is_transient() => Some("the token does not work"),
+            Err(error) if error.is_transient() => Some("the token is temporarily unavailable"),
             _ => None,
         };
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Every signature is verified before it is returned, so that a faulty token cannot publish.
 //! - A PIN that a token refused is never submitted again.
-//! - A store that cannot recover fails closed and stays closed for a back-off; it never falls back to another key.
+//! - A store that cannot recover rejects all calls for a back-off period; it never falls back to another key.
 //! - Private keys are never returned. Only [`KeyStore::unwrap`] returns a secret.
 //!
 //! Deliberately absent: knowledge of logs, rosters and envelopes; certificates; asynchronous code (a token call blocks,

@@ -43,7 +43,7 @@ pub(super) enum LastLogin {
     /// The token accepted the PIN, or there was no login yet.
     #[default]
     Answered,
-    /// The signer was lost, so the outcome is unknown.
+    /// The signer process crashed or hung, so the outcome is unknown.
     Unanswered,
 }
 
@@ -83,7 +83,7 @@ impl SignerProcess {
             return Err(SignerStartError::Lost);
         }
         let cannot = |error: io::Error| {
-            let said = format!("the process for the token's module cannot be started: {error}");
+            let said = format!("cannot start the PKCS#11 helper process: {error}");
             SignerStartError::Refused(KeyStoreError::Signer { said })
         };
         let (mut socket, theirs) = UnixStream::pair().map_err(cannot)?;
@@ -157,14 +157,14 @@ impl PendingCalls {
         ENDING.fetch_add(1, Ordering::Relaxed);
         let reap = move || {
             match process.wait() {
-                Ok(status) => tracing::debug!(%status, "the process of the token's module has ended"),
-                Err(error) => tracing::warn!(%error, "cannot tell how the process of the token's module ended"),
+                Ok(status) => tracing::debug!(%status, "the PKCS#11 helper process has exited"),
+                Err(error) => tracing::warn!(%error, "cannot get the exit status of the PKCS#11 helper process"),
             }
             ENDING.fetch_sub(1, Ordering::Relaxed);
         };
         if let Err(error) = std::thread::Builder::new().name("signer-end".into()).spawn(reap) {
             ENDING.fetch_sub(1, Ordering::Relaxed);
-            tracing::warn!(%error, "cannot start a thread to reap the token's process");
+            tracing::warn!(%error, "cannot start a thread to reap the PKCS#11 helper process");
         }
     }
 
@@ -205,5 +205,5 @@ fn content(frame: &Frame) -> Result<Frame, KeyStoreError> {
 }
 
 fn garbled() -> KeyStoreError {
-    KeyStoreError::Signer { said: "the process of the token's module sent a malformed response".into() }
+    KeyStoreError::Signer { said: "the PKCS#11 helper process sent a malformed response".into() }
 }

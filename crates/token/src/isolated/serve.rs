@@ -1,4 +1,4 @@
-//! The signer's side: one token, served on standard input until the hub is gone.
+//! The signer child process: serves the hub's calls to one PKCS#11 token over standard input, until the hub disconnects.
 
 use std::fs::File;
 use std::io;
@@ -128,7 +128,7 @@ impl SignerServer {
             KeyOperation::Sign(KeyKind::MlDsa65) => store.sign_ml_dsa_65(name, content)?.as_bytes().to_vec(),
             KeyOperation::Sign(KeyKind::MlDsa87) => store.sign_ml_dsa_87(name, content)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::Wrapping) | KeyOperation::Sign(KeyKind::Wrapping) => {
-                return Err(KeyStoreError::Unsupported { what: "public half or signature of a wrapping key" });
+                return Err(KeyStoreError::Unsupported { what: "public key or signing for a wrapping key" });
             }
             KeyOperation::Wrap => store.wrap(name, request.context, content)?,
             KeyOperation::Unwrap => return store.unwrap(name, request.context, content),

@@ -7,14 +7,14 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Longest pause, so that signing resumes within 5 s of the token's return. Retries send no PIN while the token is absent.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// Exponential back-off. While the store is closed, calls fail immediately.
+/// Exponential back-off after a failed recovery. During a pause, calls fail immediately.
 #[derive(Default)]
 pub(crate) struct Backoff {
     closed: Option<(Instant, Duration)>,
 }
 
 impl Backoff {
-    /// Time left, if the store is closed at `now`.
+    /// The time left in the current pause, if there is one at `now`.
     pub(crate) fn remaining(&self, now: Instant) -> Option<Duration> {
         let (until, _) = self.closed?;
         until.checked_duration_since(now).filter(|left| !left.is_zero())

@@ -47,7 +47,7 @@ impl AttemptError {
         wanted.max(above(tried)?).into()
     }
 
-    /// Whether the whole store is to be closed for a while, rather than this one call refused.
+    /// Whether the key store should reject all calls for a back-off period, instead of failing only this one.
     pub(crate) fn closes_store(&self) -> bool {
         match self {
             Self::NotLoggedIn | Self::NoToken(_) => true,

@@ -261,7 +261,7 @@ fn private_template(name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> V
     let mut template = named(name);
     template.extend([Attribute::Private(true), Attribute::Sensitive(true), Attribute::Extractable(false)]);
     if kind == KeyKind::Wrapping {
-        // Encrypts bytes only: with CKA_WRAP it could export other keys of the token under itself.
+        // Allow only data encryption: with CKA_WRAP, this key could be used to export the token's other keys.
         template.push(Attribute::ValueLen(WRAPPING_KEY_BYTES.into()));
         template.extend([Attribute::Encrypt(true), Attribute::Decrypt(true)]);
         template.extend(profile.keeps(OptionalAttribute::Wrap).then_some(Attribute::Wrap(false)));

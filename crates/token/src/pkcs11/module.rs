@@ -40,7 +40,7 @@ impl Module {
             return Ok(Arc::clone(module));
         }
         let pkcs11 = Pkcs11::new(&path).map_err(|_| failed("not a PKCS#11 module"))?;
-        initialise(&pkcs11).map_err(|_| failed("it refused to initialise; is its own configuration in place?"))?;
+        initialise(&pkcs11).map_err(|_| failed("C_Initialize failed; check the module's own configuration"))?;
         let module = Arc::new(Self { pkcs11, generation: RwLock::new(1) });
         loaded.insert(path, Arc::clone(&module));
         Ok(module)

@@ -67,7 +67,7 @@ impl TryFrom<u64> for VendorMechanism {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum MlDsaUse {
-    /// When its mechanism list has it.
+    /// Use the device's ML-DSA if it appears in the mechanism list.
     WhenListed,
     Never,
 }
@@ -77,7 +77,7 @@ pub(crate) enum MlDsaUse {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum GcmNonce {
     Caller,
-    /// The device writes it into the parameter.
+    /// The device chooses the nonce and writes it into the GCM parameters.
     Token,
     /// The caller passes no nonce; the device appends its own 16 bytes to the ciphertext.
     Appended,

@@ -30,7 +30,7 @@ const TAG_BYTES: usize = 16;
 const LONG_NONCE_FORMAT: u8 = 0x10;
 const LONG_NONCE_BYTES: usize = 16;
 const DERIVED_KEY_FORMAT: u8 = 0x20;
-/// Two AES blocks.
+/// Length of the key derivation salt: two AES blocks.
 const SALT_BYTES: usize = 32;
 const DERIVED_KEY_LABEL: &[u8] = b"cresset token wrapping key v1";
 /// What the buffer holds before the token writes its nonce into it.

@@ -94,7 +94,7 @@ fn pin(token: &TokenInfo) -> TokenCheck {
     }
 }
 
-/// One session stays open to keep the login.
+/// Checks the token's session limit. One extra session is needed, which stays open to keep the login.
 fn sessions(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
     let wanted = u64::from(profile.sessions) + 1;
     match token.max_rw_session_count() {
@@ -105,7 +105,7 @@ fn sessions(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
         ),
         Limit::Max(most) if most < wanted => TokenCheck::warn(
             "sessions",
-            format!("{most} at a time, and Cresset would use {wanted}"),
+            format!("the token allows {most} concurrent sessions, but Cresset would use {wanted}"),
             "set `sessions` in the configuration to one less than the token has",
         ),
         Limit::Max(most) => TokenCheck::ok("sessions", format!("{most} at a time")),

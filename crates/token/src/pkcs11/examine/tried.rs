@@ -48,7 +48,7 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
         Err(error) => TokenCheck::warn(
             "cleaning up",
             error.to_string(),
-            "old log and encryption keys cannot be destroyed either; remove keys named `doctor-...` by hand",
+            "if the token cannot destroy keys, retired log and encryption keys will remain too; remove `doctor-...` keys by hand",
         ),
     });
     checks
@@ -89,7 +89,7 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     let encoding = match encoding {
         PointEncoding::Wrapped => "points in an OCTET STRING",
         PointEncoding::Bare => "bare points",
-        PointEncoding::Unknown => "points in an unknown encoding",
+        PointEncoding::Unknown => "EC points in an unknown encoding",
     };
     let finding = format!("generated, not extractable, {encoding}; {rate:.0} signatures a second, each verified");
     if store.profile.omit.contains(&OptionalAttribute::Derive) {
