@@ -260,7 +260,7 @@ mod tests {
         let maker = hub.services.log.maker(false);
         let leaf = |_| maker.private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
         let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
-        assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
+        assert!(matches!(answer, cresset_provenance::AppendResponse::Signed { .. }), "{answer:?}");
 
         let mut overdue = VecDeque::from([DueLeaf::Heads]);
         assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());

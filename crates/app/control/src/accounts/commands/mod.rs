@@ -284,7 +284,11 @@ fn rights(account: &AccountSummary) -> String {
         (AccountKind::Constituent, _, false) => "TLP:GREEN",
     };
     let groups = &account.groups;
-    let groups = if groups.is_empty() { String::new() } else { format!("; groups {}", groups.join(", ")) };
+    let groups = if groups.is_empty() {
+        String::new()
+    } else {
+        format!("; groups {}", Vec::from_iter(groups.clone()).join(", "))
+    };
     let writes = match (account.publishes, account.contributes) {
         (true, _) => "; publishes",
         (false, true) => "; contributes",
