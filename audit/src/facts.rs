@@ -120,7 +120,7 @@ impl LeafEventKind {
 }
 
 #[derive(Default)]
-pub(crate) struct LogFacts {
+pub(crate) struct RetainedLogRecords {
     keep: RetainedData,
     /// Sorted by leaf index.
     pub(crate) releases: Vec<ReleaseFacts>,
@@ -130,7 +130,7 @@ pub(crate) struct LogFacts {
     formats: BTreeSet<Rc<str>>,
 }
 
-impl LogFacts {
+impl RetainedLogRecords {
     pub(crate) fn new(keep: RetainedData) -> Self {
         Self { keep, ..Self::default() }
     }

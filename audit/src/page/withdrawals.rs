@@ -27,14 +27,14 @@ struct WithdrawalRow<'a> {
     owner: &'a str,
     ground: &'static str,
     must_destroy: bool,
-    stopped: Compliance,
-    destroyed: Compliance,
+    stopped: WithdrawalTiming,
+    destroyed: WithdrawalTiming,
     /// Notes on recipients that have not confirmed compliance, each with its CSS class.
     open: Vec<(&'static str, String)>,
 }
 
 /// How many recipients complied with one stage of a withdrawal, and how long the slowest took.
-struct Compliance {
+struct WithdrawalTiming {
     hubs: usize,
     slowest: Option<String>,
 }
@@ -81,8 +81,8 @@ fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
     matches!(response.state, CopyState::StoppedServing | CopyState::Kept | CopyState::Destroyed)
 }
 
-fn compliance(delays: &[Option<u64>]) -> Compliance {
-    Compliance { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(within) }
+fn compliance(delays: &[Option<u64>]) -> WithdrawalTiming {
+    WithdrawalTiming { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(within) }
 }
 
 fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {

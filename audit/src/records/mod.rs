@@ -34,7 +34,7 @@ use crate::audience::{AudienceChecker, RecipientsByView};
 use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
-use crate::facts::{LeafEvent, LeafEventKind, LogFacts};
+use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::policy::PolicyTracker;
 use crate::signature::VerifiedBundleSignature;
 use crate::tiles::TreeBuilder;
@@ -64,7 +64,7 @@ pub(crate) struct RecordsReplay {
     pub(crate) departure: Option<DepartureDeclaration>,
     pub(crate) policies: PolicyTracker,
     pub(crate) selection: ExpectedRecords,
-    pub(crate) facts: LogFacts,
+    pub(crate) facts: RetainedLogRecords,
     pub(crate) alerts: AlertRecords,
     pub(crate) attachments: AttachmentRecords,
     pub(crate) transfers: TransferRecords,
@@ -182,7 +182,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             accounts: DisposalTracker::default(),
             out: RecordsReplay {
                 selection: ExpectedRecords::of(cx, bundle, listed),
-                facts: LogFacts::new(cx.keep),
+                facts: RetainedLogRecords::new(cx.keep),
                 ..RecordsReplay::default()
             },
         }

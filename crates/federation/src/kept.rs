@@ -10,7 +10,7 @@ const EXTENSION_KEY: u64 = 1001;
 
 #[derive(Decode)]
 #[cbor(map)]
-struct Extensions {
+struct DecisionExtensions {
     #[n(1001)]
     share: Option<ByteVec>,
 }
@@ -26,5 +26,5 @@ pub fn add_kept_share(table: &mut Vec<u8>, share: &PublishShare) {
 
 /// Returns the encoded share that [`add_kept_share`] added to a decision table, if any.
 pub fn kept_share(table: &[u8]) -> Option<Vec<u8>> {
-    minicbor::decode::<Extensions>(table).ok()?.share.map(Vec::from)
+    minicbor::decode::<DecisionExtensions>(table).ok()?.share.map(Vec::from)
 }

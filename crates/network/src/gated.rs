@@ -27,7 +27,7 @@ pub(crate) struct FullSessionsOnly<B> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Gate {
+enum SessionAccess {
     Open,
     Shut,
 }
@@ -48,11 +48,11 @@ impl<B> FullSessionsOnly<B> {
         peer: PeerId,
         connection: ConnectionId,
         route: &ConnectionRoute,
-    ) -> Result<Gate, ConnectionDenied> {
+    ) -> Result<SessionAccess, ConnectionDenied> {
         let session = self.sessions.take(route).filter(|session| peer_id(&session.key) == peer);
         let session = session.filter(|session| session.stands(&self.membership.borrow()));
         let session = session.ok_or_else(|| ConnectionDenied::new(OutdatedHelloError))?;
-        let gate = if session.limited { Gate::Shut } else { Gate::Open };
+        let gate = if session.limited { SessionAccess::Shut } else { SessionAccess::Open };
         self.connections.insert((peer, connection), session);
         Ok(gate)
     }
@@ -98,8 +98,10 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     ) -> Result<THandler<Self>, ConnectionDenied> {
         let route = ConnectionRoute::Accepted { local: local.clone(), remote: remote.clone() };
         match self.admit(peer, id, &route)? {
-            Gate::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
-            Gate::Open => self.inner.handle_established_inbound_connection(id, peer, local, remote).map(Either::Left),
+            SessionAccess::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
+            SessionAccess::Open => {
+                self.inner.handle_established_inbound_connection(id, peer, local, remote).map(Either::Left)
+            }
         }
     }
 
@@ -122,8 +124,8 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
         match self.admit(peer, id, &ConnectionRoute::Dialled(address.clone()))? {
-            Gate::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
-            Gate::Open => {
+            SessionAccess::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
+            SessionAccess::Open => {
                 self.inner.handle_established_outbound_connection(id, peer, address, role, port_use).map(Either::Left)
             }
         }

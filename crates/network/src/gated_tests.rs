@@ -51,10 +51,10 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
         let (mut gated, peer) = gated(consortium.membership(), &[&before]);
         gated.admit(peer, ConnectionId::new_unchecked(1), &route(0)).ok()
     };
-    assert!(admit(&mut |_| {}) == Some(Gate::Open), "a mere advance ends nothing");
+    assert!(admit(&mut |_| {}) == Some(SessionAccess::Open), "a mere advance ends nothing");
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Suspended).is_none());
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Removed).is_none());
-    assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Active) == Some(Gate::Open));
+    assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Active) == Some(SessionAccess::Open));
     let own = consortium.roster.hubs[1].clone();
     let other = consortium.roster.hubs[2].clone();
     let mut with = |change: &dyn Fn(&mut Consortium)| {
@@ -67,7 +67,7 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
     assert!(with(&|c| c.roster.hubs[1].authentication_key = other.authentication_key.clone()).is_none());
     assert!(with(&|c| c.roster.hubs[1].tls_keys = vec![cresset_protocol::ids::SpkiDigest([1; 32])]).is_none());
     assert!(with(&|c| c.roster.hubs[1].id = HubId([0xee; 16])).is_none());
-    assert!(with(&|_| {}) == Some(Gate::Open));
+    assert!(with(&|_| {}) == Some(SessionAccess::Open));
     // After a rollback to an older roster, as in a roster conflict, the session no longer matches.
     assert!(with(&|c| c.roster.version = RosterVersion(before.roster_version.0 - 1)).is_none());
 }
@@ -101,7 +101,9 @@ fn each_connection_is_judged_by_its_own_hello() {
     let full = hello(&consortium);
     let roster_version = RosterVersion(full.roster_version.0 - 1);
     let thief = AuthenticatedPeer { limited: true, roster: RosterRelation::PeerBehind, roster_version, ..full.clone() };
-    for (first, gates) in [(&thief, [Gate::Shut, Gate::Open]), (&full, [Gate::Open, Gate::Shut])] {
+    for (first, gates) in
+        [(&thief, [SessionAccess::Shut, SessionAccess::Open]), (&full, [SessionAccess::Open, SessionAccess::Shut])]
+    {
         let second = if first == &thief { &full } else { &thief };
         let (mut gated, peer) = gated(consortium.membership(), &[first, second]);
         let mut admit = |number| gated.admit(peer, ConnectionId::new_unchecked(number), &route(number)).unwrap();

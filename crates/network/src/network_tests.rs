@@ -392,7 +392,7 @@ async fn a_lost_session_is_made_anew() {
 
 #[tokio::test]
 async fn other_calls_do_not_wait_for_bulk() {
-    let server = serve::Server::new(Arc::new(Echo::default()));
+    let server = serve::RequestServer::new(Arc::new(Echo::default()));
     let gate = Arc::new(tokio::sync::RwLock::new(()));
     let closed = gate.write().await;
     let bulk = server.for_bulk();

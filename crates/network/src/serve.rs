@@ -64,13 +64,13 @@ pub struct EnvelopeBytes {
 }
 
 #[derive(Clone)]
-pub(crate) struct Server {
+pub(crate) struct RequestServer {
     serve: Arc<dyn Serve>,
     places: Arc<Semaphore>,
     bulk_places: Arc<Semaphore>,
 }
 
-impl Server {
+impl RequestServer {
     pub(crate) fn new(serve: Arc<dyn Serve>) -> Self {
         let places = || Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX));
         Self { serve, places: places(), bulk_places: places() }

@@ -23,7 +23,7 @@ use super::messages::{
     ReceiptsRequest, RequestRejection,
 };
 use super::peers::{Peer, Peers};
-use super::serve::{EnvelopeBytes, Serve, Server};
+use super::serve::{EnvelopeBytes, RequestServer, Serve};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
 
 /// Larger envelope requests use the bulk pool, so that they do not delay deliveries, entries or alerts.
@@ -55,7 +55,7 @@ impl StreamKind {
 /// Accepts streams of one kind until the network ends.
 pub(crate) struct StreamServer {
     pub(crate) kind: StreamKind,
-    pub(crate) server: Server,
+    pub(crate) server: RequestServer,
     pub(crate) peers: Peers,
     pub(crate) rate_limits: Arc<RateLimits>,
 }
@@ -110,7 +110,7 @@ impl StreamServer {
     }
 }
 
-async fn serve_entries(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
+async fn serve_entries(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EntriesRequest = frame::read_message(stream).await?;
     if !entries_request_is_valid(&request) {
         return refuse(stream, RequestRejection::Invalid).await;
@@ -136,7 +136,7 @@ pub(crate) fn entries_request_is_valid(request: &EntriesRequest) -> bool {
     from < to && to - from <= ENTRIES_REQUEST_LEAVES_MAX && to <= request.head.0 && request.head.0 <= TREE_SIZE_MAX
 }
 
-async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
+async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EnvelopesRequest = frame::read_message(stream).await?;
     if !envelopes_request_is_valid(&request) {
         return refuse(stream, RequestRejection::Invalid).await;
@@ -195,7 +195,7 @@ pub(crate) fn envelopes_request_is_valid(request: &EnvelopesRequest) -> bool {
         && request.ranges.iter().all(|range| range.length > 0)
 }
 
-async fn serve_delivery(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
+async fn serve_delivery(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let head: DeliveryHead = frame::read_message(stream).await?;
     if !delivery_is_valid(&head) {
         return refuse(stream, RequestRejection::Invalid).await;
@@ -212,7 +212,7 @@ pub(crate) fn delivery_is_valid(head: &DeliveryHead) -> bool {
         && head.proof.len() <= PROOF_HASHES_MAX
 }
 
-async fn serve_receipts(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
+async fn serve_receipts(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: ReceiptsRequest = frame::read_message(stream).await?;
     if request.views.len() > RECEIPTS_PER_REQUEST_MAX {
         return refuse(stream, RequestRejection::Invalid).await;

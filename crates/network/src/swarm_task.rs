@@ -24,7 +24,7 @@ use super::dialer::Dialer;
 use super::handle::{Command, NetworkHandle, RequestError};
 use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, RosterResponse};
 use super::peers::{Peer, Peers};
-use super::serve::Server;
+use super::serve::RequestServer;
 use super::streams::{StreamKind, StreamServer};
 use super::{
     COMMANDS_WAITING_MAX, EVENTS_WAITING_MAX, Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr,
@@ -45,7 +45,7 @@ pub(crate) struct SwarmTask {
     swarm: Swarm<Behaviour>,
     topic: gossipsub::IdentTopic,
     membership: MembershipReader,
-    server: Server,
+    server: RequestServer,
     networks: Vec<String>,
     peers: Peers,
     rate_limits: Arc<RateLimits>,
@@ -93,7 +93,7 @@ impl SwarmTask {
             swarm: Swarm::new(built.transport, behaviour, built.peer, config),
             topic: gossip::topic(&consortium),
             membership: parts.membership,
-            server: Server::new(parts.serve),
+            server: RequestServer::new(parts.serve),
             networks: parts.networks,
             peers: peers.clone(),
             rate_limits: rate_limits.clone(),

@@ -16,7 +16,7 @@ use minicbor::{Decode, Encode};
 
 use crate::error::{PostgresError, Result, StoreError};
 use crate::files::{private, read_if_present};
-use crate::postgres::{FENCES, Tables};
+use crate::postgres::{FENCES, PgTables};
 
 /// A log's anti-rollback fence: a record of the newest head that may have been signed, used to detect a restored database.
 pub struct Fence {
@@ -31,7 +31,7 @@ enum FenceBackend {
     File {
         _lock: File,
     },
-    Row(Tables),
+    Row(PgTables),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -68,7 +68,7 @@ impl Fence {
         Ok(Self::on(FenceBackend::File { _lock: lock }, dir, origin))
     }
 
-    pub(crate) fn open_in(tables: &Tables, dir: &Path, origin: &Origin) -> Result<Self> {
+    pub(crate) fn open_in(tables: &PgTables, dir: &Path, origin: &Origin) -> Result<Self> {
         if tables.is_read_only() {
             return Err(PostgresError::ReadOnly.into());
         }

@@ -18,7 +18,7 @@ use thiserror::Error;
 pub use signature::TimestampAuthorities;
 
 use crate::asn1::{algorithm, members, sequence};
-use crate::signature::{SHA_256, Signer};
+use crate::signature::{SHA_256, TimestampSigner};
 
 /// Largest response. One with a chain of three RSA certificates has about 7 kB.
 pub const RESPONSE_BYTES_MAX: usize = 64 << 10;
@@ -63,7 +63,7 @@ pub struct TimestampToken {
     pub nonce: Option<u64>,
     hash: ObjectIdentifier,
     imprint: Vec<u8>,
-    signer: Signer,
+    signer: TimestampSigner,
 }
 
 impl TimestampToken {

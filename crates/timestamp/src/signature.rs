@@ -47,12 +47,12 @@ impl TimestampAuthorities {
 
 /// The certificate that a token verifies under, and the others that came with it.
 #[derive(Clone, Debug)]
-pub(crate) struct Signer {
+pub(crate) struct TimestampSigner {
     certificate: CertificateDer<'static>,
     others: Vec<CertificateDer<'static>>,
 }
 
-impl Signer {
+impl TimestampSigner {
     pub(crate) fn chains_to(&self, authorities: &TimestampAuthorities, at: UnixSeconds) -> Result<(), TimestampError> {
         if authorities.0.contains(&self.certificate) {
             return Ok(());
@@ -84,7 +84,7 @@ impl ExtendedKeyUsageValidator for SignerUsage {
 }
 
 /// Verifies a `TimeStampToken`. Returns its encoded `TSTInfo`, and who signed it.
-pub(crate) fn open(token: AnyRef<'_>) -> Result<(&[u8], Signer), TimestampError> {
+pub(crate) fn open(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), TimestampError> {
     let signed_data = members(content(token, SIGNED_DATA)?, Tag::Sequence)?;
     let [_version, _digests, encapsulated, certificates, .., signers] = signed_data[..] else {
         return Err(TimestampError::Signature);
@@ -117,7 +117,7 @@ pub(crate) fn open(token: AnyRef<'_>) -> Result<(&[u8], Signer), TimestampError>
         })
     };
     let position = others.iter().position(has_signed).ok_or(TimestampError::Signature)?;
-    Ok((info, Signer { certificate: others.swap_remove(position), others }))
+    Ok((info, TimestampSigner { certificate: others.swap_remove(position), others }))
 }
 
 /// The one value of a signed attribute.
@@ -151,7 +151,7 @@ mod tests {
             ("", false),
         ] {
             authority.issue("leaf", "intermediate", &format!("-addext basicConstraints=CA:FALSE {usage}"));
-            let signer = Signer { certificate: read("leaf.pem"), others: vec![read("intermediate.pem")] };
+            let signer = TimestampSigner { certificate: read("leaf.pem"), others: vec![read("intermediate.pem")] };
             let now = UnixSeconds(UnixTime::now().as_secs() + 60);
             assert_eq!(signer.chains_to(&root, now).is_ok(), is_accepted, "{usage}");
         }

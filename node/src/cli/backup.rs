@@ -18,7 +18,7 @@ use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
-use cresset_hub::state::shared_keys::SharedKeys;
+use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::learn_from_backups;
 use cresset_provenance::backup::{RestoreError, StagedRestore, latest};
@@ -76,7 +76,7 @@ fn open(hub: &HubConfig) -> Result<Store, NodeError> {
     }
     let lease = storage::acquire(hub)?;
     // Load the keys from the database, because the hub may last have run on another machine.
-    SharedKeys::restore(&StorageBackend::Writer(lease.clone()), hub)?;
+    StandbyKeySync::restore(&StorageBackend::Writer(lease.clone()), hub)?;
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
 }
 

@@ -9,7 +9,7 @@ use cresset_api::output::bytes;
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::shared_keys::SharedKeys;
+use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{
     self, EmbeddedStorePaths, MigrateError, MigrationPhase, MigrationProgress, MigrationTotals,
@@ -83,14 +83,14 @@ pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Re
         }
         moved => (moved?, files::replace(hub, source, target)?),
     };
-    let software_keys = SharedKeys::restore(&database, hub)?;
+    let software_keys = StandbyKeySync::restore(&database, hub)?;
     match to {
         MigrationTarget::Postgres => {
             software_keys.map(|keys| keys.store(system_clock()())).transpose()?;
             files::mark(hub)?;
         }
         MigrationTarget::Embedded => {
-            SharedKeys::discard(&database, hub)?;
+            StandbyKeySync::discard(&database, hub)?;
             files::unmark(hub)?;
         }
     }

@@ -18,7 +18,7 @@ use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::find_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
-use cresset_hub::state::shared_keys::SharedKeys;
+use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
@@ -160,7 +160,7 @@ async fn recover(
     loop {
         let backend = storage::for_writing(&config.hub)?;
         // A recovery supplement (written at key renewal) may contain newer keys than the restored database.
-        SharedKeys::discard(&backend, &config.hub)?;
+        StandbyKeySync::discard(&backend, &config.hub)?;
         eprintln!("asking other hubs which log this hub writes now");
         find_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
         let node = Node::start(config, backend, keys.clone()).await?;

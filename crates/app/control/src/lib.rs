@@ -57,10 +57,10 @@ use self::benign::BenignValues;
 use self::contacts::ContactService;
 use self::contributions::ContributionService;
 use self::disk::StoreMaintenance;
-use self::explain::Explainer;
+use self::explain::PolicyExplainer;
 use self::export::AuditExportService;
 use self::leaving::DepartureService;
-use self::list::ObjectList;
+use self::list::ObjectListService;
 use self::log::LogQueryService;
 use self::objects::ObjectQueryService;
 use self::policy::PolicyAdminService;
@@ -78,7 +78,7 @@ pub struct ControlServices {
     pub orders: OperatorActionLog,
     pub logs: LogQueryService,
     pub objects: ObjectQueryService,
-    pub list: ObjectList,
+    pub list: ObjectListService,
     pub export: AuditExportService,
     pub policies: PolicyAdminService,
     pub rosters: RosterImportService,
@@ -89,7 +89,7 @@ pub struct ControlServices {
     pub recalls: WithdrawalService,
     pub reviews: ReviewService,
     pub status: StatusService,
-    pub explainer: Explainer,
+    pub explainer: PolicyExplainer,
     pub submissions: ContributionService,
     pub leave: DepartureService,
     pub plans: PlanApprovalService,
@@ -171,7 +171,7 @@ impl ControlServices {
                 holds: holds.clone(),
                 recalls: recalls.clone(),
             },
-            list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
+            list: ObjectListService { catalog: catalog(), membership: services.log.membership.clone() },
             export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
             rosters: RosterImportService { log: log(), uploads: uploads(), policies: policies.clone() },
             publishing: PublishService {
@@ -180,7 +180,7 @@ impl ControlServices {
                 withdrawals: withdrawals(),
                 orders: orders(),
             },
-            explainer: Explainer {
+            explainer: PolicyExplainer {
                 store: store(),
                 log: log(),
                 policy: policy(),

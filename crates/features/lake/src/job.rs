@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{LakeConfig, LakeContent};
 use crate::error::LakeError;
-use crate::export::{ExportCache, ExportTrigger, Exporter, LakeSummary};
+use crate::export::{ExportCache, ExportTrigger, LakeExporter, LakeSummary};
 use crate::static_log;
 
 const COUNT_PAGE: usize = 1_024;
@@ -51,7 +51,7 @@ pub(crate) struct LakeJob {
     positions: KeyValueStore,
     pub(crate) handle: ConnectorHandle,
     summary: Mutex<Option<LakeSummary>>,
-    cache: Mutex<JobCache>,
+    cache: Mutex<LakeJobCache>,
 }
 
 pub(crate) struct LakeConnector {
@@ -71,7 +71,7 @@ impl Connector for LakeConnector {
 }
 
 #[derive(Default)]
-struct JobCache {
+struct LakeJobCache {
     memory: ExportCache,
     /// The feed position up to which the backlog was counted, and the count.
     counted: Option<(Cursor, u64)>,
@@ -132,7 +132,7 @@ impl LakeJob {
         let access = &self.context.access;
         let head = self.count_backlog(&mut cache, stop)?;
         self.config.check(&self.others)?;
-        let exporter = Exporter {
+        let exporter = LakeExporter {
             context: &self.context,
             logs: self.log.logs(),
             target: &*self.config.open(stop)?,
@@ -148,7 +148,7 @@ impl LakeJob {
     }
 
     /// Incrementally counts the changes since the last successful update. Returns the feed position after them.
-    fn count_backlog(&self, cache: &mut JobCache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
+    fn count_backlog(&self, cache: &mut LakeJobCache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
         let access = &self.context.access;
         let (mut after, mut count) = match cache.counted {
             Some(counted) => counted,

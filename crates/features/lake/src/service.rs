@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{LakeConfig, LakeContent};
-use crate::export::{ExportCache, ExportTrigger, Exporter, LakeSummary};
+use crate::export::{ExportCache, ExportTrigger, LakeExporter, LakeSummary};
 use crate::job::{LakeJob, LakeStatus};
 use crate::target::Directory;
 
@@ -71,7 +71,7 @@ impl LakeService {
         }
         let busy = || ServiceError::not_yet("another export is running").hint("try again when it has finished");
         let _exporting = self.exporting.try_lock().ok_or_else(busy)?;
-        let exporter = Exporter {
+        let exporter = LakeExporter {
             context: &self.context,
             logs: self.log.logs(),
             target: &Directory(directory),

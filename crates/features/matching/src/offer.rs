@@ -11,7 +11,7 @@ use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use crate::config::MatchingConfig;
-use crate::oprf::Key;
+use crate::oprf::OprfKey;
 use crate::records::{DAY_S, OfferRecord, removed};
 use crate::secrets::new_seed;
 use crate::service::{MatchableCandidates, MatchingService, new_id};
@@ -54,10 +54,10 @@ impl MatchingService {
         offered.transpose()
     }
 
-    pub(crate) fn current_offer(&self) -> Result<Option<(OfferRecord, Key)>, ServiceError> {
+    pub(crate) fn current_offer(&self) -> Result<Option<(OfferRecord, OprfKey)>, ServiceError> {
         let is_live = |offered: &OfferRecord| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
         let Some(offered) = self.records.get::<OfferRecord>("")?.filter(is_live) else { return Ok(None) };
-        Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, Key::of_seed(&seed))))
+        Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, OprfKey::of_seed(&seed))))
     }
 
     /// Whether the offer was built or revalidated recently. After downtime it may contain values that were withdrawn long ago.
@@ -147,7 +147,7 @@ impl MatchingService {
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.basis(&sources, newest);
         let OfferTags { tags, held_back, is_cut } =
-            self.tags((&reader, &sources), &Key::of_seed(&seed), &recipients, TAGS_MAX)?;
+            self.tags((&reader, &sources), &OprfKey::of_seed(&seed), &recipients, TAGS_MAX)?;
         let id = new_id();
         let values = tags.len();
         let tags = padded(tags)?;

@@ -21,7 +21,7 @@ pub struct Input<'a> {
 }
 
 /// The secret key of the answering hub.
-pub struct Key(Zeroizing<Scalar>);
+pub struct OprfKey(Zeroizing<Scalar>);
 
 /// The querying hub's secret blinding factor for one input.
 pub struct Blind(Zeroizing<Scalar>);
@@ -44,7 +44,7 @@ impl<'a> Input<'a> {
     }
 }
 
-impl Key {
+impl OprfKey {
     /// `DeriveKeyPair`, without the public key.
     pub fn derive(seed: &[u8; 32], info: Input<'_>) -> Self {
         Self(derive(seed, info))

@@ -18,7 +18,7 @@ use cresset_protocol::object::cti::{ObjectKind, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::UnitRole;
 
-use crate::oprf::Key;
+use crate::oprf::OprfKey;
 use crate::records::DAY_S;
 use crate::service::{MatchableCandidates, MatchingService};
 use crate::values::{offered_key, tag};
@@ -109,7 +109,7 @@ impl MatchingService {
     pub(crate) fn tags(
         &self,
         (reader, sources): (&Reader<'_>, &[OfferSource]),
-        key: &Key,
+        key: &OprfKey,
         recipients: &BTreeSet<HubId>,
         limit: usize,
     ) -> Result<OfferTags, ServiceError> {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::entry::{InexactValue, untyped, values_of};
-use crate::oprf::{Blind, Input, Key, Output};
+use crate::oprf::{Blind, Input, OprfKey, Output};
 
 /// Maximum number of distinct values in a query.
 pub const VALUES_MAX: usize = QUERY_SIZES[2];
@@ -102,7 +102,7 @@ pub(crate) fn offered_key(held: Observable) -> Option<String> {
     (!matches!(asked, Observable::Network(_))).then(|| asked.key())
 }
 
-pub(crate) fn tag(secret: &Key, key: &str) -> u64 {
+pub(crate) fn tag(secret: &OprfKey, key: &str) -> u64 {
     with_input(key, |input| tag_of(&secret.evaluate(input)))
 }
 

@@ -15,7 +15,7 @@ use crate::conditions::ConditionSource;
 use crate::config::ChannelConfig;
 use crate::sender;
 use crate::slot::ChannelSlot;
-use crate::sources::SourcesFactory;
+use crate::sources::ChannelSourcesFactory;
 use crate::subscription::{SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
 
 /// All channels of a hub.
@@ -38,7 +38,7 @@ impl Notifier {
         let outside = outside
             .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
-        let sources_of = SourcesFactory { context: context.clone(), alerts, conditions };
+        let sources_of = ChannelSourcesFactory { context: context.clone(), alerts, conditions };
         let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
         let open = |config: &ChannelConfig| {
             let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));

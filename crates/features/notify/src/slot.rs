@@ -9,14 +9,14 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::channel::Channel;
 use crate::config::ChannelConfig;
-use crate::sources::SourcesFactory;
+use crate::sources::ChannelSourcesFactory;
 use crate::subscription::{SubscribeError, SubscriptionOverride};
 
 pub(crate) struct ChannelSlot {
     /// The settings from the configuration file, without overrides.
     pub(crate) configured: ChannelConfig,
     current: RwLock<Arc<Channel>>,
-    sources_of: SourcesFactory,
+    sources_of: ChannelSourcesFactory,
     /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
     changes: Mutex<KeyValueStore>,
 }
@@ -25,7 +25,7 @@ impl ChannelSlot {
     /// Opens the channel with its stored subscription override, unless the configuration no longer allows it.
     pub(crate) fn open(
         configured: ChannelConfig,
-        sources_of: SourcesFactory,
+        sources_of: ChannelSourcesFactory,
         rows: KeyValueStore,
         changes: KeyValueStore,
     ) -> Result<Self, StoreError> {

@@ -37,13 +37,13 @@ pub(crate) struct ChannelSources {
 }
 
 #[derive(Clone)]
-pub(crate) struct SourcesFactory {
+pub(crate) struct ChannelSourcesFactory {
     pub(crate) context: GatewayContext,
     pub(crate) alerts: Arc<AlertService>,
     pub(crate) conditions: Arc<dyn ConditionSource>,
 }
 
-impl SourcesFactory {
+impl ChannelSourcesFactory {
     pub(crate) fn channel(&self, config: &ChannelConfig) -> ChannelSources {
         let client = match config.is_outside() {
             true => cresset_alerts::AlertAuthor::outside().principal().client,

@@ -7,19 +7,19 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::config::SiemConfig;
 use crate::ledger::StreamLedger;
-use crate::status::{SharedStatus, StreamList};
+use crate::status::{SharedStreamStatus, StreamList};
 use crate::stream::SiemStream;
 
 /// Runs one stream for each `[[siem]]` entry. It has no HTTPS routes.
 pub struct SiemGateway {
     context: GatewayContext,
-    pub(crate) entries: Vec<(SiemConfig, SharedStatus)>,
+    pub(crate) entries: Vec<(SiemConfig, SharedStreamStatus)>,
 }
 
 impl SiemGateway {
     /// Creates the gateway. An invalid entry is reported in the status and does not stop the hub.
     pub fn new(context: &GatewayContext, configs: &[SiemConfig]) -> Self {
-        let entry = |config: &SiemConfig| (config.clone(), SharedStatus::new(&context.hub, config));
+        let entry = |config: &SiemConfig| (config.clone(), SharedStreamStatus::new(&context.hub, config));
         Self { context: context.clone(), entries: configs.iter().map(entry).collect() }
     }
 
@@ -29,7 +29,7 @@ impl SiemGateway {
     }
 
     pub(crate) fn streams(&self) -> Vec<(connector::ConnectorHandle, SiemStream)> {
-        let stream = |(config, status): &(SiemConfig, SharedStatus)| {
+        let stream = |(config, status): &(SiemConfig, SharedStreamStatus)| {
             (status.handle.clone(), SiemStream::new(config.clone(), &self.context, status.clone()))
         };
         self.entries.iter().map(stream).collect()

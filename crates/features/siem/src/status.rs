@@ -50,7 +50,7 @@ pub struct StreamStatus {
 
 /// Stream status shared by the stream, the connector runner and the gateway.
 #[derive(Clone)]
-pub(crate) struct SharedStatus {
+pub(crate) struct SharedStreamStatus {
     pub(crate) handle: ConnectorHandle,
     /// The status, except for the last success and error, which `handle` tracks.
     own: Arc<Mutex<StreamStatus>>,
@@ -68,7 +68,7 @@ impl StreamStatus {
     }
 }
 
-impl SharedStatus {
+impl SharedStreamStatus {
     pub(crate) fn new(hub: &HubInfo, config: &SiemConfig) -> Self {
         let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
         let name = config.name.clone();

@@ -18,7 +18,7 @@ use crate::ledger::{ObjectDeliveryState, StreamLedger, StreamProgress};
 use crate::record::{DeliveryStamp, SiemRecord};
 use crate::sink::SiemSink;
 use crate::source::{IndicatorSelector, ObjectSyncPlan};
-use crate::status::SharedStatus;
+use crate::status::SharedStreamStatus;
 use crate::sweep::{ChangeExtent, SweepScheduler};
 
 const FEED_PAGE: usize = 1_024;
@@ -32,7 +32,7 @@ pub(crate) struct SiemStream {
     config: SiemConfig,
     context: GatewayContext,
     ledger: StreamLedger,
-    status: SharedStatus,
+    status: SharedStreamStatus,
     sweep: SweepScheduler,
     /// `None` at the start and after a failure, so that key files are read again.
     target: Option<ConnectedSink>,
@@ -90,7 +90,7 @@ impl Connector for SiemStream {
 }
 
 impl SiemStream {
-    pub(crate) fn new(config: SiemConfig, context: &GatewayContext, status: SharedStatus) -> Self {
+    pub(crate) fn new(config: SiemConfig, context: &GatewayContext, status: SharedStreamStatus) -> Self {
         Self {
             ledger: StreamLedger::new(&context.storage, &config.name),
             config,

@@ -22,7 +22,7 @@ const ENTRIES_PER_READ: u64 = 1_024;
 const FRAMING_BYTES: usize = 1 << 10;
 
 /// The next backup, encrypted for a time-slot leaf.
-pub struct NextBackup {
+pub struct NextLogBackup {
     /// The envelope's header. The time-slot leaf binds its digest.
     pub header: EnvelopeHeader,
     /// Body of its envelope.
@@ -36,9 +36,9 @@ pub struct NextBackup {
 
 /// Encrypts the private commitment openings since the last backup to the recovery key and the roster's auditors. `slot` is the
 /// opening of the time-slot leaf that will carry the backup.
-pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBackupError> {
+pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextLogBackup, LogBackupError> {
     let snapshot = local.membership.snapshot();
-    let own = snapshot.roster.hub(&local.me).ok_or(OpeningBackupError::NotListed)?;
+    let own = snapshot.roster.hub(&local.me).ok_or(LogBackupError::NotListed)?;
     let (backup, more) = collect(local)?;
     let payload = backup.to_payload(slot.share.len())?;
 
@@ -52,11 +52,11 @@ pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBacku
         std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster, DirectRecipients::Named(&keys), &mut body)?;
-    Ok(NextBackup { header, body, keepers: keepers_of(local, &local.id), to: backup.to, more })
+    Ok(NextLogBackup { header, body, keepers: keepers_of(local, &local.id), to: backup.to, more })
 }
 
 /// Records that a backup is durably logged. If the record is lost, the next backup is only longer.
-pub fn done(local: &LocalLog, backup: &NextBackup) -> Result<(), StoreError> {
+pub fn done(local: &LocalLog, backup: &NextLogBackup) -> Result<(), StoreError> {
     set_mark(local, DONE, backup.to.0)
 }
 
@@ -132,7 +132,7 @@ pub fn backed_up(local: &LocalLog) -> Result<TreeSize, StoreError> {
 
 /// Why a backup of the log's private commitment openings cannot be created.
 #[derive(Debug, Error)]
-pub enum OpeningBackupError {
+pub enum LogBackupError {
     /// The roster names no recovery key for this hub.
     #[error("the roster does not list this hub")]
     NotListed,

@@ -25,7 +25,7 @@ pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, answer, open_signs}
 pub use own::{LocalReviewCase, OpenCaseError, ReviewCandidate, note, settle};
 pub(crate) use own::{ResolvedCases, is_settled, open_number};
 pub use remembered::RememberedAnswers;
-pub use report::{HeldByRule, HeldSource, by_source};
+pub use report::{HeldByRule, SourceBacklog, by_source};
 
 pub(crate) const CASES_MAX: usize = 10_000;
 /// The most cases from one log, so that no hub can fill another's queue.

@@ -11,15 +11,15 @@ use super::LocalReviewCase;
 const OBJECTS_LISTED: usize = 50;
 
 /// One report per source, the one with most units first.
-pub fn by_source(cases: &[LocalReviewCase]) -> Vec<HeldSource> {
+pub fn by_source(cases: &[LocalReviewCase]) -> Vec<SourceBacklog> {
     let mut sources: BTreeMap<&str, Vec<&LocalReviewCase>> = BTreeMap::new();
     cases.iter().for_each(|case| sources.entry(&case.source).or_default().push(case));
-    let mut reports: Vec<HeldSource> = sources.into_iter().map(|(source, cases)| report(source, &cases)).collect();
+    let mut reports: Vec<SourceBacklog> = sources.into_iter().map(|(source, cases)| report(source, &cases)).collect();
     reports.sort_by_key(|report| std::cmp::Reverse(report.units));
     reports
 }
 
-fn report(source: &str, cases: &[&LocalReviewCase]) -> HeldSource {
+fn report(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
     let mut rules: BTreeMap<&str, HeldByRule> = BTreeMap::new();
     for question in cases.iter().flat_map(|case| &case.questions) {
         let rule = rules.entry(&question.rule).or_insert_with(|| HeldByRule {
@@ -31,7 +31,7 @@ fn report(source: &str, cases: &[&LocalReviewCase]) -> HeldSource {
         rule.objects += 1;
         rule.units += question.units.len() as u64;
     }
-    HeldSource {
+    SourceBacklog {
         source: source.to_owned(),
         objects: cases.len() as u64,
         units: cases.iter().map(|case| case.units().len() as u64).sum(),
@@ -71,7 +71,7 @@ fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
 
 /// The open review cases of one source organisation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HeldSource {
+pub struct SourceBacklog {
     /// Its name; empty where documents do not say.
     pub source: String,
     /// Number of held objects.

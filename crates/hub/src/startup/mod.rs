@@ -54,7 +54,7 @@ use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key, wrapping_key};
 use crate::state::folder::StateDirectory;
 use crate::state::journal::{Journal, JournalError};
-use crate::state::shared_keys::SharedKeys;
+use crate::state::shared_keys::StandbyKeySync;
 use crate::state::stamp::RestoreDetector;
 use crate::subject::{DataSubjectService, ErasureLedger};
 use crate::supervisor::Supervisor;
@@ -63,7 +63,9 @@ use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::lanes::FetchLanes;
 use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
-use crate::sync::{ReplicationStatus, Replicator, SeenNote, announce, catch_up, contacts, deliver, gate, withdrawals};
+use crate::sync::{
+    ReplicationStatus, Replicator, SeenCheckpoint, announce, catch_up, contacts, deliver, gate, withdrawals,
+};
 use crate::withdrawal::{self, Withdrawals};
 use credentials::HubCredentials;
 
@@ -142,7 +144,7 @@ pub struct HubServices {
 
 struct TaskChannels {
     writer_events: mpsc::Receiver<WriterEvent>,
-    seen_notes: mpsc::Receiver<SeenNote>,
+    seen_notes: mpsc::Receiver<SeenCheckpoint>,
     status: watch::Sender<ReplicationStatus>,
 }
 
@@ -152,7 +154,7 @@ impl HubServices {
         self_test()?;
         let keys = setup.keys.clone();
         let data_dir = DataDir::on(&setup.backend, config);
-        let shared_keys = SharedKeys::restore(&setup.backend, config)?;
+        let shared_keys = StandbyKeySync::restore(&setup.backend, config)?;
         if config.former_keys.is_some() {
             // What the former token wrapped is rewrapped under the new one. Signing keys change through the roster.
             ensure_wrapping_key(&*keys, &wrapping_key()?)?;

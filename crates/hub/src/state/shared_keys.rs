@@ -21,13 +21,13 @@ const FILE_BYTES_MAX: usize = 4 << 20;
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// The key files of this machine, and their snapshot in the database.
-pub struct SharedKeys {
+pub struct StandbyKeySync {
     local: SoftwareKeys,
     folder: StateDirectory,
     stored: Mutex<Option<KeySnapshot>>,
 }
 
-impl SharedKeys {
+impl StandbyKeySync {
     /// Writes the previous writer's keys to this disk, and deletes none. `None` if the process is not a writer on PostgreSQL.
     pub fn restore(backend: &StorageBackend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
         let Some(stamp) = RestoreDetector::of(backend, config) else { return Ok(None) };

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 
 use super::Replicator;
 use crate::log::is_durable;
-use crate::log::opening_backup::{self, OpeningBackupError};
+use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::records::record;
 use crate::sync::gate;
 
@@ -239,7 +239,7 @@ pub enum HeartbeatError {
     NotWritten(String),
     /// The commitment opening backup cannot be made.
     #[error("cannot back up the log's private commitment openings")]
-    Backup(#[from] OpeningBackupError),
+    Backup(#[from] LogBackupError),
     /// The slot cannot be built from the statements.
     #[error(transparent)]
     Slot(#[from] cresset_protocol::log::slot::SlotError),

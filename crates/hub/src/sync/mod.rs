@@ -55,7 +55,7 @@ pub struct Replicator {
     /// Applies the withdrawals that arrive.
     pub withdrawals: Arc<Withdrawals>,
     /// Receives the signed checkpoints of direct deliveries, to compare them with the mirror.
-    pub notes: mpsc::Sender<SeenNote>,
+    pub notes: mpsc::Sender<SeenCheckpoint>,
     /// Notified when the contacts of this hub change.
     pub contacts: Notify,
 }
@@ -82,4 +82,4 @@ pub struct ReplicationStatus {
 }
 
 /// A signed checkpoint note, with the hub that sent it and its log.
-pub type SeenNote = (HubId, LogId, String);
+pub type SeenCheckpoint = (HubId, LogId, String);

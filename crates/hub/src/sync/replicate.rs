@@ -25,7 +25,7 @@ use super::{ReplicationStatus, Replicator};
 use crate::log::relay::may_fetch;
 use crate::sync::lanes::FetchLanes;
 use crate::sync::roster_push::PushTask;
-use crate::sync::{SeenNote, evidence, gate, heads};
+use crate::sync::{SeenCheckpoint, evidence, gate, heads};
 
 const RESULTS_WAITING_MAX: usize = 256;
 const BAD_GENESIS: &str = "genesis leaf of a mirror";
@@ -55,7 +55,11 @@ impl ReplicationTask {
     }
 
     /// Runs until the network ends.
-    pub async fn run(mut self, mut events: mpsc::Receiver<NetworkEvent>, mut seen_notes: mpsc::Receiver<SeenNote>) {
+    pub async fn run(
+        mut self,
+        mut events: mpsc::Receiver<NetworkEvent>,
+        mut seen_notes: mpsc::Receiver<SeenCheckpoint>,
+    ) {
         let mut tick = tokio::time::interval(TICK);
         let mut changes = self.sync.membership.changes();
         let mut couriers = BTreeMap::new();

@@ -21,13 +21,13 @@ const SHARED_HOSTING_WORDS: [&str; 5] = ["dynamic dns", "living off trusted site
 pub struct IndexedLists {
     lists: WarningLists,
     pub(super) index: GuardIndex,
-    /// For each [`ListedKind`], the lists that must be searched directly because their entries are not indexed.
-    unindexed: [Vec<Arc<WarningList>>; ListedKind::ALL.len()],
+    /// For each [`ListedValueKind`], the lists that must be searched directly because their entries are not indexed.
+    unindexed: [Vec<Arc<WarningList>>; ListedValueKind::ALL.len()],
     pub(super) digest: [u8; 32],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ListedKind {
+enum ListedValueKind {
     Network,
     Name,
     Url,
@@ -35,7 +35,7 @@ enum ListedKind {
     Digest,
 }
 
-impl ListedKind {
+impl ListedValueKind {
     const ALL: [Self; 5] = [Self::Network, Self::Name, Self::Url, Self::Mailbox, Self::Digest];
 
     fn of(value: &Observable) -> Option<Self> {
@@ -73,10 +73,12 @@ impl IndexedLists {
             add(&mut index, list);
             digest.update(list.digest());
         }
-        let unindexed = ListedKind::ALL.map(|kind| {
+        let unindexed = ListedValueKind::ALL.map(|kind| {
             let is_asked = |list: &&Arc<WarningList>| match list.kind {
                 ListKind::Substring | ListKind::Regex => kind.is_in(list),
-                ListKind::String => !matches!(kind, ListedKind::Network | ListedKind::Name) && kind.is_in(list),
+                ListKind::String => {
+                    !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_in(list)
+                }
                 ListKind::Hostname | ListKind::Cidr => false,
             };
             lists.shared().iter().filter(is_asked).cloned().collect::<Vec<_>>()
@@ -91,7 +93,7 @@ impl IndexedLists {
 
     /// Finds a value among the entries that are not in the index.
     pub(super) fn find(&self, value: &Observable) -> Option<BenignReason> {
-        let lists = self.unindexed.get(ListedKind::of(value)? as usize).filter(|lists| !lists.is_empty())?;
+        let lists = self.unindexed.get(ListedValueKind::of(value)? as usize).filter(|lists| !lists.is_empty())?;
         WarningList::first_with_text(lists, value.to_string()).map(reason)
     }
 
@@ -111,12 +113,12 @@ fn add(index: &mut GuardIndex, list: &WarningList) {
     let scope = match list.kind {
         ListKind::Hostname if is_shared => GuardScope::Host,
         ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
-        ListKind::Hostname if ListedKind::Url.is_in(list) => GuardScope::TreeAndUrls,
+        ListKind::Hostname if ListedValueKind::Url.is_in(list) => GuardScope::TreeAndUrls,
         ListKind::Hostname => GuardScope::Tree,
         _ => GuardScope::Host,
     };
-    let has_networks = ListedKind::Network.is_in(list);
-    let has_names = ListedKind::Name.is_in(list);
+    let has_networks = ListedValueKind::Network.is_in(list);
+    let has_names = ListedValueKind::Name.is_in(list);
     list.networks().for_each(|network| index.add_network(network));
     for entry in list.texts() {
         if let Some(network) = network(entry) {

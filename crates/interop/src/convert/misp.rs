@@ -41,24 +41,28 @@ pub struct MispEvent {
 /// # Errors
 /// Fails for an unknown format, or too many values for one event.
 pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, EventPurpose::Reading)
+    convert(formats, view, ConversionTarget::Reading)
 }
 
 /// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
 /// that [`is_converted_copy`](super::is_converted_copy) recognises.
 pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, EventPurpose::Server)
+    convert(formats, view, ConversionTarget::Server)
 }
 
-fn convert(formats: &Formats, view: &VerifiedView, purpose: EventPurpose) -> Result<Option<MispEvent>, RebuildError> {
+fn convert(
+    formats: &Formats,
+    view: &VerifiedView,
+    purpose: ConversionTarget,
+) -> Result<Option<MispEvent>, RebuildError> {
     let Some(EventUnits { mut units, losses }) = EventUnits::of(formats, view, purpose)? else {
         return Ok(None);
     };
     let share = view.share();
     let format = formats.get(&view.share().media_type)?.name();
     let uuid = match purpose {
-        EventPurpose::Reading => derived_uuid(&share.uuid, "losses"),
-        EventPurpose::Server => element_uuid(&share.uuid, "losses"),
+        ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
+        ConversionTarget::Server => element_uuid(&share.uuid, "losses"),
     };
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
     let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
@@ -67,7 +71,7 @@ fn convert(formats: &Formats, view: &VerifiedView, purpose: EventPurpose) -> Res
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EventPurpose {
+pub(super) enum ConversionTarget {
     /// The event is served to API readers. Attributes keep the UUIDs of their source units.
     Reading,
     /// See [`to_misp_for_server`].
@@ -83,20 +87,20 @@ impl EventUnits {
     pub(super) fn of(
         formats: &Formats,
         view: &VerifiedView,
-        purpose: EventPurpose,
+        purpose: ConversionTarget,
     ) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
         let schema = format.schema();
         let event = view.share().uuid;
-        let is_for_server = purpose == EventPurpose::Server;
+        let is_for_server = purpose == ConversionTarget::Server;
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
         let mut units = own_units(schema, view, &container.marking, format.name());
         let tags = DescriptiveTags::of(schema, view);
         let mut uuids = HashSet::new();
         let mut report = LossCounter { has_texts: is_for_server, ..LossCounter::default() };
         let identity = |one: &Indicator| match purpose {
-            EventPurpose::Reading => one.uuid,
-            EventPurpose::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
+            ConversionTarget::Reading => one.uuid,
+            ConversionTarget::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
         };
         // Where a value is both observed and an indicator, the server gets the indicator.
         let all = is_for_server.then(|| indicator::indicators(schema, view)).into_iter().flatten();
@@ -190,14 +194,14 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
     units.into()
 }
 
-fn attribute(indicator: Indicator, place: &[PathStep], purpose: EventPurpose) -> Unit {
+fn attribute(indicator: Indicator, place: &[PathStep], purpose: ConversionTarget) -> Unit {
     let Indicator { uuid, type_name, value, marking, .. } = indicator;
     let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
     let optional = [
         ("first_seen", indicator.first_seen.and_then(time)),
         ("last_seen", indicator.last_seen.and_then(time)),
         ("comment", indicator.comment),
-        ("valid_until", indicator.valid_until.filter(|_| purpose == EventPurpose::Reading).and_then(time)),
+        ("valid_until", indicator.valid_until.filter(|_| purpose == ConversionTarget::Reading).and_then(time)),
     ];
     let fields = [
         ("uuid", uuid.hyphenated().into()),
@@ -209,7 +213,7 @@ fn attribute(indicator: Indicator, place: &[PathStep], purpose: EventPurpose) ->
     ];
     let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
     // The names of vendors and products would link every advisory to every other.
-    let is_name = purpose == EventPurpose::Server && type_name == "text";
+    let is_name = purpose == ConversionTarget::Server && type_name == "text";
     let fields = fields.chain(is_name.then(|| ("disable_correlation", true.into())));
     Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, place, fields) }
 }

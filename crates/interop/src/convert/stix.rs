@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
-use super::misp::{EventPurpose, EventUnits, strictest, view_of};
+use super::misp::{ConversionTarget, EventUnits, strictest, view_of};
 use crate::format::{Loss, RebuildError};
 use crate::json;
 use crate::misp::MISP_MEDIA_TYPE;
@@ -62,7 +62,7 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
         // These carry notes on other events between hubs, and are not intelligence themselves.
         MISP_MEDIA_TYPE if is_annotation_event(&view.share().uuid) => Ok(StixObjects::default()),
         MISP_MEDIA_TYPE => of_event(view.clone(), Vec::new()),
-        _ => match EventUnits::of(formats, view, EventPurpose::Reading)? {
+        _ => match EventUnits::of(formats, view, ConversionTarget::Reading)? {
             Some(EventUnits { units, losses }) => of_event(view_of(view, units)?, losses),
             None => Ok(StixObjects::default()),
         },

@@ -14,7 +14,7 @@ use super::events::{ObjectWriter, check, invalid_json};
 use super::harmonization::TAGS;
 use super::labels::{is_intelmq, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
-use super::units::{EventMarker, object_of};
+use super::units::{EventLabeller, object_of};
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
 use crate::intake::{
@@ -120,7 +120,7 @@ impl Format for IntelMqFormat {
             }
             Correction::Role { elements, role } => {
                 let tag = IdentifierRole::tag(*role).ok_or(CorrectionError::NoRole)?;
-                let mut marker = EventMarker::new(&batch).map_err(|_| CorrectionError::Unsupported)?;
+                let mut marker = EventLabeller::new(&batch).map_err(|_| CorrectionError::Unsupported)?;
                 let corrected = rewrite(events, |event| {
                     let (uuid, _) = marker.next(event).map_err(|_| CorrectionError::Unsupported)?;
                     Ok(elements.contains(&uuid).then(|| (TAGS, with_tag(event, tag))))

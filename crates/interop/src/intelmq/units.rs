@@ -29,7 +29,7 @@ const KEY_BYTES_MAX: usize = 4 << 20;
 const SHARED_EXTRAS: [&str; 6] =
     [TAGS, "extra.tags", "extra.first_seen", "extra.last_seen", "extra.valid_until", "extra.confidence"];
 
-pub(super) struct EventMarker<'b> {
+pub(super) struct EventLabeller<'b> {
     batch: &'b Batch,
     /// A UUID namespace and event count per marking, so that withheld events leave no gaps in the numbering.
     classes: BTreeMap<Marking, (Uuid, u32)>,
@@ -38,7 +38,7 @@ pub(super) struct EventMarker<'b> {
     pub(super) warnings: Vec<Warning>,
 }
 
-impl<'b> EventMarker<'b> {
+impl<'b> EventLabeller<'b> {
     pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
         // Policy never releases victim data, so a notification is marked TLP:AMBER and PAP:RED for one country instead.
         let to = |country| HandlingRules {
@@ -82,7 +82,7 @@ impl<'b> EventMarker<'b> {
 
 pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let (batch, events) = Batch::read(document)?;
-    let mut marker = EventMarker::new(&batch)?;
+    let mut marker = EventLabeller::new(&batch)?;
     let mut units = Units::default();
     let victim = Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
     for event in events.members() {

@@ -107,7 +107,7 @@ pub(super) struct ListEventBuilder {
 }
 
 /// The state saved while a nested file is read.
-pub(super) struct OuterFile {
+pub(super) struct OuterFileState {
     whole: ListLabels,
     has_values: bool,
     attributes: usize,
@@ -132,9 +132,9 @@ impl ListEventBuilder {
     }
 
     /// Begins an attachment or archive member, which is read like a separate list.
-    pub(super) fn begin_file(&mut self) -> OuterFile {
+    pub(super) fn begin_file(&mut self) -> OuterFileState {
         self.begins_with_label = false;
-        OuterFile {
+        OuterFileState {
             whole: take(&mut self.whole),
             has_values: take(&mut self.has_values),
             attributes: self.attributes.len(),
@@ -142,7 +142,7 @@ impl ListEventBuilder {
     }
 
     /// Ends a nested file. Its restrictions cover the whole list, as a cover letter's would; its permissions only its values.
-    pub(super) fn end_file(&mut self, outer: OuterFile) {
+    pub(super) fn end_file(&mut self, outer: OuterFileState) {
         let own = std::mem::replace(&mut self.whole, outer.whole);
         self.whole.add(own.restrictions());
         self.has_values |= outer.has_values;

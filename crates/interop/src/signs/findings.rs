@@ -29,7 +29,7 @@ const PAIR_BYTES_MAX: usize = 64;
 /// The length of the shortest label in Base64.
 const FILE_BYTES_MIN: usize = 8;
 
-pub(super) struct SignFinding {
+pub(super) struct RestrictionFinding {
     pub(super) signs: RestrictionSigns,
     /// Whether the field is only a label, and so needs no review.
     pub(super) is_label: bool,
@@ -56,14 +56,14 @@ thread_local! {
     static KEYS: Cell<HashMap<String, KeyClassification>> = Cell::default();
 }
 
-pub(super) struct SignReader<'f> {
+pub(super) struct RestrictionScanner<'f> {
     format: &'f dyn Format,
     schema: &'f dyn Schema,
     keys: HashMap<String, KeyClassification>,
     attachments: AttachmentExtractor,
 }
 
-impl Drop for SignReader<'_> {
+impl Drop for RestrictionScanner<'_> {
     fn drop(&mut self) {
         if self.keys.len() <= REUSED_KEYS_MAX && self.keys.keys().all(|key| key.len() <= REUSED_KEY_BYTES_MAX) {
             KEYS.set(std::mem::take(&mut self.keys));
@@ -71,13 +71,13 @@ impl Drop for SignReader<'_> {
     }
 }
 
-impl<'f> SignReader<'f> {
+impl<'f> RestrictionScanner<'f> {
     pub(super) fn new(format: &'f dyn Format) -> Self {
         Self { format, schema: format.schema(), keys: KEYS.take(), attachments: AttachmentExtractor::default() }
     }
 
     /// The findings in a unit, and the positions of its fields whose keys name a victim.
-    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<SignFinding>, Vec<usize>) {
+    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<RestrictionFinding>, Vec<usize>) {
         let mut findings = Vec::new();
         let mut victims = Vec::new();
         let element = element_of(unit);
@@ -128,7 +128,13 @@ impl<'f> SignReader<'f> {
                 _ => element,
             };
             let is_label = !is_for_parent && (is_bare || by_text.tlp.is_none());
-            findings.push(SignFinding { signs, is_label, element: governed.to_vec(), field: at, key: name.to_owned() });
+            findings.push(RestrictionFinding {
+                signs,
+                is_label,
+                element: governed.to_vec(),
+                field: at,
+                key: name.to_owned(),
+            });
         }
         (findings, victims)
     }

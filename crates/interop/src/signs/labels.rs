@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
-use super::vocabulary::{ContextWord, SignTerm, colour_at, is, term};
+use super::vocabulary::{ContextWord, HintKeyword, colour_at, is, term};
 use super::words::{has_identifier, is_letter, next_word, slice, words};
 
 /// Maximum filler words between a scheme's name and its colour.
@@ -84,7 +84,7 @@ fn without_colour(context: TermContext<'_>) -> Option<RestrictionSigns> {
     }
     if context.before.ends_with('(')
         && context.after.starts_with(')')
-        && let Some(SignTerm::Colour(colour)) = words(context.before).next_back().and_then(term)
+        && let Some(HintKeyword::Colour(colour)) = words(context.before).next_back().and_then(term)
     {
         return Some(RestrictionSigns::stating(colour));
     }
@@ -119,12 +119,12 @@ fn is_denied(context: TermContext<'_>) -> bool {
 fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
     let belongs = |word: &&str| {
         is(word, ContextWord::Conjunction)
-            || matches!(term(word), Some(SignTerm::Tlp | SignTerm::Pap | SignTerm::Colour(_)))
+            || matches!(term(word), Some(HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Colour(_)))
     };
     let before = words(context.sentence_before()).rev().take_while(belongs);
     let others =
         before.chain(words(context.sentence_after()).take_while(belongs)).filter_map(|word| match term(word) {
-            Some(SignTerm::Colour(colour)) => Some(colour),
+            Some(HintKeyword::Colour(colour)) => Some(colour),
             _ => None,
         });
     others.chain([colour]).collect::<BTreeSet<_>>().len() >= LEGEND_COLOURS_MIN

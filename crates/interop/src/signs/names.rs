@@ -4,7 +4,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::TermContext;
-use super::vocabulary::{ContextWord, SignTerm, colour_at, is, term, term_at};
+use super::vocabulary::{ContextWord, HintKeyword, colour_at, is, term, term_at};
 use super::words::{fold, is_letter, next_word, slice, words};
 
 /// Longer texts are not names.
@@ -33,9 +33,9 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
         let found = term_at(&spaced, &word);
         at = found.map_or(word.end, |(_, end)| end);
         kind = match found {
-            Some((SignTerm::Tlp, _)) => Some(FieldKind::Tlp),
-            Some((SignTerm::Pap, _)) => Some(FieldKind::Pap),
-            Some((SignTerm::Handling, _)) => kind.or(Some(FieldKind::Handling)),
+            Some((HintKeyword::Tlp, _)) => Some(FieldKind::Tlp),
+            Some((HintKeyword::Pap, _)) => Some(FieldKind::Pap),
+            Some((HintKeyword::Handling, _)) => kind.or(Some(FieldKind::Handling)),
             _ => kind.filter(|_| is(slice(&spaced, word), ContextWord::Filler)),
         };
     }
@@ -46,7 +46,7 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
 pub fn names_victim(name: &str) -> bool {
     let name = name.split(['(', ':']).find(|part| part.contains(char::is_alphabetic)).unwrap_or_default().trim();
     let Some(spaced) = spaced(name) else { return false };
-    let is_victim = |word: &str| term(word) == Some(SignTerm::Victim);
+    let is_victim = |word: &str| term(word) == Some(HintKeyword::Victim);
     let is_subject = |word: &str| is(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit());
     let mut others = words(&spaced).filter(|word| !is_subject(word)).peekable();
     match others.peek().copied() {
@@ -71,8 +71,8 @@ pub fn colour(value: &str) -> Option<Tlp> {
 fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
     let mut word = next_word(value, 0)?;
     match term_at(value, &word)? {
-        (SignTerm::Tlp | SignTerm::Pap, end) => word = next_word(value, end)?,
-        (SignTerm::Joined, _) => word.start += "tlp".len(),
+        (HintKeyword::Tlp | HintKeyword::Pap, end) => word = next_word(value, end)?,
+        (HintKeyword::Joined, _) => word.start += "tlp".len(),
         _ => {}
     }
     colour_at(value, &word)
@@ -95,8 +95,8 @@ pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
         (FieldKind::Handling, None) => {
             let first = next_word(value, 0).and_then(|word| term_at(value, &word));
             match first {
-                Some((SignTerm::Request(tlp) | SignTerm::Stamp(tlp), _)) => RestrictionSigns::suspecting(tlp),
-                Some((SignTerm::WeakStamp(tlp), end)) if is_whole(&end) => RestrictionSigns::suspecting(tlp),
+                Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) => RestrictionSigns::suspecting(tlp),
+                Some((HintKeyword::WeakStamp(tlp), end)) if is_whole(&end) => RestrictionSigns::suspecting(tlp),
                 _ => RestrictionSigns::default(),
             }
         }
@@ -115,8 +115,10 @@ pub(super) fn of_flag(name: &str, value: &str) -> RestrictionSigns {
     let mut last =
         starts.filter_map(|word| Some((term_at(&spaced, &word)?, word))).filter(|((_, end), _)| *end == spaced.len());
     match last.next() {
-        Some(((SignTerm::Request(tlp) | SignTerm::Stamp(tlp), _), _)) if is_set => RestrictionSigns::suspecting(tlp),
-        Some(((SignTerm::Handling, _), word)) if is_cleared && is_permission(slice(&spaced, word.clone())) => {
+        Some(((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _), _)) if is_set => {
+            RestrictionSigns::suspecting(tlp)
+        }
+        Some(((HintKeyword::Handling, _), word)) if is_cleared && is_permission(slice(&spaced, word.clone())) => {
             RestrictionSigns::suspecting(Tlp::Amber)
         }
         _ => RestrictionSigns::default(),

@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 use sha2::{Digest, Sha256};
 
 use super::RestrictionSigns;
-use super::findings::{SignFinding, SignReader};
+use super::findings::{RestrictionFinding, RestrictionScanner};
 use crate::format::{Format, ParseError, ParsedObject, Warning};
 use crate::json::keys;
 use crate::labelling::{no_limits, printable};
@@ -74,7 +74,7 @@ pub fn restrict(
     verdicts: &BTreeMap<Fingerprint, SignVerdict>,
 ) -> Result<(), ParseError> {
     let schema = format.schema();
-    let mut reader = SignReader::new(format);
+    let mut reader = RestrictionScanner::new(format);
     let mut pass = RestrictionPass::new(verdicts);
     // A victim notification is expected to name victims, and its recipients are already limited.
     let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
@@ -115,16 +115,16 @@ enum SplitReason {
 }
 
 #[derive(Default)]
-struct ElementSigns {
+struct ElementFindings {
     /// Each finding with its fingerprint and a description of its location.
-    findings: Vec<(SignFinding, Fingerprint, String)>,
+    findings: Vec<(RestrictionFinding, Fingerprint, String)>,
     /// The combined restriction, computed at the element's first unit.
     limit: Option<Marking>,
 }
 
 struct RestrictionPass<'v> {
     verdicts: &'v BTreeMap<Fingerprint, SignVerdict>,
-    governing: HashMap<Vec<PathStep>, ElementSigns>,
+    governing: HashMap<Vec<PathStep>, ElementFindings>,
     /// The fields to split off, by unit index and field index.
     apart: HashMap<usize, BTreeMap<usize, SplitReason>>,
     open: BTreeSet<Fingerprint>,
@@ -198,7 +198,7 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// What one finding does to an element; `None` if it changes nothing.
-    fn decide(&mut self, finding: &SignFinding, id: Fingerprint, stated: &Marking) -> Option<HandlingRules> {
+    fn decide(&mut self, finding: &RestrictionFinding, id: Fingerprint, stated: &Marking) -> Option<HandlingRules> {
         let signs = finding.signs;
         // A stricter TLP in the text of a labelled element may be a quotation, so a reviewer must decide.
         let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;

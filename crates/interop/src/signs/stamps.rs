@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::names::names_victim;
-use super::vocabulary::{ContextWord, SignTerm, is};
+use super::vocabulary::{ContextWord, HintKeyword, is};
 use super::words::{has_identifier, is_in_capitals, is_letter, words};
 
 /// Maximum words after a request such as "do not share" that are searched for its audience.
@@ -13,7 +13,7 @@ const AUDIENCE_WORDS_MAX: usize = 5;
 
 /// Reads a request ("do not share") or stamp ("confidential"). `is_whole` means that the text has nothing else.
 pub(super) fn read(
-    term: SignTerm,
+    term: HintKeyword,
     context: TermContext<'_>,
     is_whole: bool,
     is_in_list: bool,
@@ -31,12 +31,12 @@ pub(super) fn read(
     let is_statement = subject.is_some() && (ends || continues);
     let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
     let (tlp, counts) = match term {
-        SignTerm::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
-        SignTerm::Stamp(tlp) if is_phrase => {
+        HintKeyword::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
+        HintKeyword::Stamp(tlp) if is_phrase => {
             (tlp, begins && (ends || continues) || is_in_capitals(context.term) && ends)
         }
         // "Confidential", "Example Corp Confidential", "strictly confidential", "Confidential report".
-        SignTerm::Stamp(tlp) => {
+        HintKeyword::Stamp(tlp) => {
             let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
             let is_stressed =
                 begins && !context.begins_clause() && context.sentence_before() == context.clause_before();
@@ -45,7 +45,7 @@ pub(super) fn read(
                 is_heading && rest.next().is_some_and(|word| is(word, ContextWord::Document)) && rest.next().is_none();
             (tlp, is_title || ends && (is_whole || is_heading || is_stressed || is_in_capitals(context.term)))
         }
-        SignTerm::WeakStamp(tlp) => {
+        HintKeyword::WeakStamp(tlp) => {
             let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));
             let is_tag = context.before.ends_with('[') && context.after.starts_with(']');
             let is_said = subject == Some(StatementSubject::Document) && ends;
@@ -67,7 +67,7 @@ pub(super) fn read(
 }
 
 /// Whether a term in a sentence is a restriction, unlike in "steals confidential data" or "the families do not share code".
-fn restricts_in_sentence(term: SignTerm, context: TermContext<'_>, is_phrase: bool) -> bool {
+fn restricts_in_sentence(term: HintKeyword, context: TermContext<'_>, is_phrase: bool) -> bool {
     let previous = words(context.clause_before()).next_back();
     // "TLP:RED means named recipients only" explains a label.
     if words(context.clause_before()).rev().take(2).any(|word| is(word, ContextWord::Means))
@@ -75,10 +75,10 @@ fn restricts_in_sentence(term: SignTerm, context: TermContext<'_>, is_phrase: bo
     {
         return false;
     }
-    let object = if matches!(term, SignTerm::Request(_)) { context.next_word() } else { previous };
+    let object = if matches!(term, HintKeyword::Request(_)) { context.next_word() } else { previous };
     let is_predicate = previous.is_some_and(|word| is(word, ContextWord::Link) && word != "a" && word != "and")
         || context.ends_clause() && !context.after.starts_with(',');
-    let is_specific = is_phrase || term != SignTerm::Stamp(Tlp::Amber);
+    let is_specific = is_phrase || term != HintKeyword::Stamp(Tlp::Amber);
     (is_specific || is_predicate) && !context.is_glued() && !object.is_some_and(|word| is(word, ContextWord::Unrelated))
 }
 

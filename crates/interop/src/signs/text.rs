@@ -9,7 +9,7 @@ use super::context::TermContext;
 use super::labels::{self, LEGEND_COLOURS_MIN};
 use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
-use super::vocabulary::{SignTerm, colour_at, is, is_any, term_at};
+use super::vocabulary::{HintKeyword, colour_at, is, is_any, term_at};
 use super::words::{fold, has_identifier, is_in_capitals, is_letter, next_word, slice};
 use super::{RestrictionSigns, quotation, stamps};
 
@@ -106,7 +106,8 @@ pub(crate) fn without_signs(text: &str) -> String {
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
         // Words such as "internal" are restriction hints only by themselves.
-        let term = term_at(&text, &word).filter(|(term, _)| !matches!(term, SignTerm::WeakStamp(_) | SignTerm::Victim));
+        let term =
+            term_at(&text, &word).filter(|(term, _)| !matches!(term, HintKeyword::WeakStamp(_) | HintKeyword::Victim));
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
         let is_glue = is_any(word, &[Filler, Conjunction, This, Document]);
@@ -117,14 +118,14 @@ pub(crate) fn without_signs(text: &str) -> String {
 
 /// Deferred restriction hints. They are discarded if the text turns out to be a legend that explains the TLP colours.
 #[derive(Default)]
-struct Legend {
+struct TlpLegendBuffer {
     /// Each restriction hint with its offset and, if it starts a legend entry, the colour defined.
     signs: Vec<(usize, RestrictionSigns, Option<Tlp>)>,
     /// The offset by which the last legend entry must end.
     until: usize,
 }
 
-impl Legend {
+impl TlpLegendBuffer {
     /// Reports the deferred labels unless they form a TLP legend. A level that occurs more often than the others still counts.
     fn finish(self, report: &mut dyn FnMut(usize, RestrictionSigns)) {
         let mut counts = BTreeMap::<Tlp, usize>::new();
@@ -144,14 +145,14 @@ impl Legend {
 
 /// Reports each restriction hint in a folded text with its position.
 fn scan(text: &str, setting: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
-    let mut legend = Legend::default();
+    let mut legend = TlpLegendBuffer::default();
     let mut at = 0;
     while let Some(word) = next_word(text, at) {
         at = word.end;
         let Some((term, end)) = term_at(text, &word) else { continue };
         let (signs, defined, is_marking) = match term {
-            SignTerm::Tlp | SignTerm::Pap | SignTerm::Joined => {
-                let scheme = word.start..if term == SignTerm::Joined { word.start + "tlp".len() } else { end };
+            HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Joined => {
+                let scheme = word.start..if term == HintKeyword::Joined { word.start + "tlp".len() } else { end };
                 let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
                 let Some(found) = labels::read(text, scheme, is_pap, setting.is_in_list) else { continue };
                 at = at.max(found.end);
@@ -181,9 +182,9 @@ fn scan(text: &str, setting: ScanOptions, report: &mut dyn FnMut(usize, Restrict
     }
 }
 
-fn without_label(text: &str, term: SignTerm, range: Range<usize>, setting: ScanOptions) -> Option<RestrictionSigns> {
+fn without_label(text: &str, term: HintKeyword, range: Range<usize>, setting: ScanOptions) -> Option<RestrictionSigns> {
     match term {
-        SignTerm::Colour(_) => {
+        HintKeyword::Colour(_) => {
             let (colour, end) = colour_at(text, &range)?;
             let context = TermContext::of(text, range.start..end);
             // "Fake invoice (red)" may only describe the invoice.
@@ -196,8 +197,10 @@ fn without_label(text: &str, term: SignTerm, range: Range<usize>, setting: ScanO
                 _ => None,
             }
         }
-        SignTerm::Handling => assigned(TermContext::of(text, range)).map(|value| of_value(FieldKind::Handling, value)),
-        SignTerm::Victim => {
+        HintKeyword::Handling => {
+            assigned(TermContext::of(text, range)).map(|value| of_value(FieldKind::Handling, value))
+        }
+        HintKeyword::Victim => {
             let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
             let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
             stamps::introduces_victim(TermContext::of(text, range), below)
@@ -208,7 +211,7 @@ fn without_label(text: &str, term: SignTerm, range: Range<usize>, setting: ScanO
             let is_field = context.before.len() + range.len() + context.after.len() == text.len();
             // A classification mark needs review even in a lure, which may be a stolen document.
             stamps::read(term, context, text.len() <= range.len() + 2, setting.is_in_list)
-                .filter(|_| term == SignTerm::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
+                .filter(|_| term == HintKeyword::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
         }
     }
     .filter(|signs| !signs.is_empty())
@@ -221,6 +224,6 @@ fn assigned(name: TermContext<'_>) -> Option<&str> {
     // Leave a following TLP or PAP label to the label reader, which recognises legends and negations.
     let is_label = next_word(value, 0)
         .and_then(|word| term_at(value, &word))
-        .is_some_and(|(it, _)| matches!(it, SignTerm::Tlp | SignTerm::Pap));
+        .is_some_and(|(it, _)| matches!(it, HintKeyword::Tlp | HintKeyword::Pap));
     (is_name && !is_label && !name.is_in_url()).then_some(value)
 }

@@ -11,7 +11,7 @@ use super::words::{fold, next_word, slice, words};
 
 /// A word or phrase that can begin a restriction hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SignTerm {
+pub(super) enum HintKeyword {
     Tlp,
     Pap,
     /// `TLP` or `PAP` and a colour in one word.
@@ -29,25 +29,25 @@ pub(super) enum SignTerm {
 }
 
 #[rustfmt::skip] // A table.
-const TERMS: [(SignTerm, &str); 16] = [
-    (SignTerm::Tlp, "tlp, tlp2, tlpv2, tlp20, t1p, tlplevel, tlplabel, tlpmarking, tlpstufe, traffic light protocol, \
+const TERMS: [(HintKeyword, &str); 16] = [
+    (HintKeyword::Tlp, "tlp, tlp2, tlpv2, tlp20, t1p, tlplevel, tlplabel, tlpmarking, tlpstufe, traffic light protocol, \
         trafficlightprotocol, ampelprotokoll"),
-    (SignTerm::Pap, "pap, permissible actions protocol"),
-    (SignTerm::Joined, "tlpred, tlpamber, tlpamberstrict, tlpgreen, tlpclear, tlpwhite, papred, papamber"),
-    (SignTerm::Colour(Tlp::Red), "red, червен, червено, червена, červená, červený, červené, rød, rødt, rot, κόκκινο, rojo, roja, \
+    (HintKeyword::Pap, "pap, permissible actions protocol"),
+    (HintKeyword::Joined, "tlpred, tlpamber, tlpamberstrict, tlpgreen, tlpclear, tlpwhite, papred, papamber"),
+    (HintKeyword::Colour(Tlp::Red), "red, червен, червено, червена, červená, červený, červené, rød, rødt, rot, κόκκινο, rojo, roja, \
         punane, punainen, rouge, dearg, crveno, crvena, crveni, piros, vörös, rosso, rossa, raudona, raudonas, sarkans, \
         sarkana, aħmar, rood, czerwony, czerwona, czerwone, vermelho, vermelha, roșu, roșie, rdeča, rdeče, rdeč, röd, rött"),
-    (SignTerm::Colour(Tlp::AmberStrict), "amberstrict"),
-    (SignTerm::Colour(Tlp::Amber), "amber, yellow, orange, жълт, жълто, оранжево, кехлибарено, žlutá, oranžová, jantarová, gul, \
+    (HintKeyword::Colour(Tlp::AmberStrict), "amberstrict"),
+    (HintKeyword::Colour(Tlp::Amber), "amber, yellow, orange, жълт, жълто, оранжево, кехлибарено, žlutá, oranžová, jantarová, gul, \
         gult, gelb, bernstein, κίτρινο, πορτοκαλί, ámbar, amarillo, naranja, kollane, oranž, keltainen, oranssi, ambre, jaune, \
         ómra, buí, žuto, žuta, narančasto, sárga, borostyán, narancs, ambra, giallo, arancione, geltona, gintarinė, oranžinė, \
         dzeltens, oranžs, isfar, oranġjo, geel, oranje, żółty, bursztynowy, pomarańczowy, amarelo, laranja, galben, \
         portocaliu, chihlimbar, žltá, rumena, rumeno, oranžna"),
-    (SignTerm::Colour(Tlp::Green), "green, зелен, зелено, zelená, zelený, grøn, grün, gruen, πράσινο, verde, roheline, vihreä, \
+    (HintKeyword::Colour(Tlp::Green), "green, зелен, зелено, zelená, zelený, grøn, grün, gruen, πράσινο, verde, roheline, vihreä, \
         vert, glas, zeleno, zöld, žalia, zaļš, aħdar, groen, zielony"),
-    (SignTerm::Colour(Tlp::Clear), "clear, white, бял, бяло, bílá, hvid, weiß, λευκό, blanco, valge, valkoinen, blanc, bán, \
+    (HintKeyword::Colour(Tlp::Clear), "clear, white, бял, бяло, bílá, hvid, weiß, λευκό, blanco, valge, valkoinen, blanc, bán, \
         bijelo, fehér, bianco, balta, balts, abjad, wit, biały, branco, alb, biela, bela, vit"),
-    (SignTerm::Request(Tlp::Amber), "do not share, don't share, dont share, do not forward, don't forward, do not distribute, \
+    (HintKeyword::Request(Tlp::Amber), "do not share, don't share, dont share, do not forward, don't forward, do not distribute, \
         don't distribute, do not redistribute, do not disclose, do not disseminate, do not circulate, do not pass on, \
         do not release, never share, no sharing, no forwarding, no further distribution, no further sharing, \
         no further dissemination, keep confidential, keep this confidential, keep internal, keep this internal, \
@@ -68,11 +68,11 @@ const TERMS: [(SignTerm, &str); 16] = [
         nie przekazywać, não partilhar, não compartilhar, não compartilhe, não divulgar, não distribuir, nu distribuiți, \
         nu partajați, a nu se distribui, a nu se divulga, nezdieľať, nezdieľajte, ne delite, ne deliti, ne posredujte, \
         ne razširjajte, dela inte, får inte delas, får ej delas, får inte spridas, får ej spridas, sprid inte"),
-    (SignTerm::Request(Tlp::Green), "do not publish, nicht veröffentlichen, ne pas publier, no publicar, non pubblicare, \
+    (HintKeyword::Request(Tlp::Green), "do not publish, nicht veröffentlichen, ne pas publier, no publicar, non pubblicare, \
         niet publiceren, nie publikować, não publicar"),
-    (SignTerm::Stamp(Tlp::Green), "not for publication, not for public release, not for public distribution, \
+    (HintKeyword::Stamp(Tlp::Green), "not for publication, not for public release, not for public distribution, \
         not for public disclosure, nicht öffentlich, nicht zur Veröffentlichung"),
-    (SignTerm::Stamp(Tlp::Amber), "confidential, in confidence, contains confidential information, internal only, \
+    (HintKeyword::Stamp(Tlp::Amber), "confidential, in confidence, contains confidential information, internal only, \
         internal use only, for internal use, for internal use only, internal distribution only, for official use only, \
         official use only, fouo, official sensitive, eyes only, for your eyes only, named recipients only, not for sharing, \
         recipients only, own organisation only, own organization only, national use only, \
@@ -93,7 +93,7 @@ const TERMS: [(SignTerm, &str); 16] = [
         tylko do użytku wewnętrznego, apenas para uso interno, doar pentru uz intern, uz intern, dôverné, \
         len na interné použitie, zaupno, samo za interno uporabo, konfidentiellt, konfidentiell, endast för internt bruk"),
     // National equivalents of the EU's classification levels.
-    (SignTerm::Stamp(Tlp::Red), "top secret, noforn, eu restricted, restreint ue, eu confidential, nato restricted, \
+    (HintKeyword::Stamp(Tlp::Red), "top secret, noforn, eu restricted, restreint ue, eu confidential, nato restricted, \
         за служебно ползване, строго секретно, vyhrazené, přísně tajné, til tjenestebrug, yderst hemmeligt, vs nfd, \
         Verschlusssache, nur für den Dienstgebrauch, streng geheim, περιορισμένης χρήσης, άκρως απόρρητο, \
         difusión limitada, asutusesiseseks kasutamiseks, täiesti salajane, käyttö rajoitettu, salassa pidettävä, \
@@ -101,10 +101,10 @@ const TERMS: [(SignTerm, &str); 16] = [
         riboto naudojimo, visiškai slaptai, dienesta vajadzībām, departementaal vertrouwelijk, dep vertrouwelijk, \
         staatsgeheim, stg geheim, stg confidentieel, beperkte verspreiding, zastrzeżone, ściśle tajne, muito secreto, \
         secret de serviciu, strict secret, vyhradené, prísne tajné, strogo tajno, begränsat hemlig"),
-    (SignTerm::WeakStamp(Tlp::Amber), "internal, restricted, secret, classified, sensitive, private, intern, interne, interno, \
+    (HintKeyword::WeakStamp(Tlp::Amber), "internal, restricted, secret, classified, sensitive, private, intern, interne, interno, \
         секретно, tajné, hemmeligt, geheim, eingeschränkt, απόρρητο, secreto, reservado, piiratud, salajane, salainen, \
         restreint, srianta, ograničeno, tajno, titkos, segreto, slaptai, slepeni, ristrett, sigriet, hemlig"),
-    (SignTerm::Handling, "sharing, share, shareable, sharable, distribution, dissemination, classification, marking, markings, \
+    (HintKeyword::Handling, "sharing, share, shareable, sharable, distribution, dissemination, classification, marking, markings, \
         handling, sensitivity, confidentiality, restriction, restrictions, releasability, disclosure, visibility, \
         споделяне, разпространение, класификация, поверителност, sdílení, distribuce, klasifikace, důvěrnost, deling, \
         klassifikation, fortrolighed, Weitergabe, Freigabe, Verteilung, Einstufung, Klassifizierung, Vertraulichkeit, \
@@ -116,7 +116,7 @@ const TERMS: [(SignTerm, &str); 16] = [
         vertrouwelijkheid, udostępnianie, dystrybucja, klasyfikacja, klauzula, poufność, partilha, distribuição, \
         classificação, partajare, distribuire, clasificare, zdieľanie, klasifikácia, deljenje, zaupnost, delning, \
         spridning, klassificering, sekretess"),
-    (SignTerm::Victim, "victim, victims, жертва, жертви, пострадал, пострадали, oběť, oběti, poškozený, offer, ofre, Opfer, \
+    (HintKeyword::Victim, "victim, victims, жертва, жертви, пострадал, пострадали, oběť, oběti, poškozený, offer, ofre, Opfer, \
         Opferliste, Betroffene, Betroffener, Betroffenen, betroffenes, Geschädigte, Geschädigter, θύμα, θύματα, víctima, \
         víctimas, afectado, afectados, ohver, ohvrid, ohvri, kannatanu, uhri, uhrit, uhrin, victime, victimes, íospartach, \
         íospartaigh, žrtva, žrtve, áldozat, áldozatok, sértett, vittima, vittime, auka, aukos, nukentėjusysis, upuris, \
@@ -246,7 +246,7 @@ const GAP_BYTES_MAX: usize = 3;
 
 struct Dictionary {
     /// Maps a phrase's first word to its remaining words, longest phrase first.
-    terms: HashMap<Vec<u8>, Vec<(Vec<String>, SignTerm)>>,
+    terms: HashMap<Vec<u8>, Vec<(Vec<String>, HintKeyword)>>,
     /// A filter on the [`shape`] of first words, which lets most words skip the hash map lookup.
     shapes: Vec<bool>,
     cues: HashMap<Vec<u8>, Vec<ContextWord>>,
@@ -284,7 +284,7 @@ fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
 }
 
 /// The longest term that begins with this word of a folded text, and where it ends.
-pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(SignTerm, usize)> {
+pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(HintKeyword, usize)> {
     let dictionary = &*DICTIONARY;
     let first = text.as_bytes().get(word.clone())?;
     if dictionary.shapes.get(shape(first)) != Some(&true) {
@@ -302,7 +302,7 @@ pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Sign
     })
 }
 
-pub(super) fn term(word: &str) -> Option<SignTerm> {
+pub(super) fn term(word: &str) -> Option<HintKeyword> {
     term_at(word, &(0..word.len())).map(|(term, _)| term)
 }
 
@@ -317,7 +317,7 @@ pub(super) fn is_any(word: &str, cues: &[ContextWord]) -> bool {
 
 /// The colour that begins at a word, and where it ends.
 pub(super) fn colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
-    let (SignTerm::Colour(colour), end) = term_at(text, word)? else { return None };
+    let (HintKeyword::Colour(colour), end) = term_at(text, word)? else { return None };
     let near = slice(text, 0..text.floor_char_boundary(end + GAP_BYTES_MAX + "strictly".len()));
     match next_word(near, end).filter(|next| slice(text, next.clone()).eq_ignore_ascii_case("strict")) {
         Some(strict) if colour == Tlp::Amber => Some((Tlp::AmberStrict, strict.end)),

@@ -58,7 +58,7 @@ struct Vertex {
     dependents: Vec<usize>,
 }
 
-struct Edge {
+struct ReferenceEdge {
     from: usize,
     to: usize,
     relation: ReferenceKind,
@@ -71,9 +71,9 @@ struct Edge {
 
 pub(super) struct InheritanceGraph {
     vertices: Vec<Vertex>,
-    edges: Vec<Edge>,
+    edges: Vec<ReferenceEdge>,
     /// The edges of replaced versions, each with the vertex of their id.
-    replaced: Vec<(usize, Edge)>,
+    replaced: Vec<(usize, ReferenceEdge)>,
 }
 
 impl InheritanceGraph {
@@ -103,9 +103,9 @@ impl InheritanceGraph {
             let vouches = link.relation == ReferenceKind::Creator
                 || (node.has_own_label && link.relation != ReferenceKind::Member);
             let StixReference { relation, restriction, .. } = *link;
-            let edge = Edge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
+            let edge = ReferenceEdge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
             if at != of_id {
-                self.replaced.push((of_id, Edge { vouches: false, ..edge }));
+                self.replaced.push((of_id, ReferenceEdge { vouches: false, ..edge }));
                 continue;
             }
             self.edges.push(edge);
@@ -150,7 +150,7 @@ impl InheritanceGraph {
         }
     }
 
-    fn outgoing(&self, at: usize) -> impl Iterator<Item = (usize, &Edge)> {
+    fn outgoing(&self, at: usize) -> impl Iterator<Item = (usize, &ReferenceEdge)> {
         let numbers = self.vertices.get(at).into_iter().flat_map(|vertex| &vertex.outgoing);
         numbers.filter_map(|number| Some((*number, self.edges.get(*number)?)))
     }
@@ -284,7 +284,7 @@ impl<'g> RestrictionPropagation<'g> {
     }
 
     /// Marks an edge as restricted: directly, or only because its source depends on a restricted object.
-    fn close(&mut self, number: usize, edge: &Edge, is_direct: bool) {
+    fn close(&mut self, number: usize, edge: &ReferenceEdge, is_direct: bool) {
         let Some((target, vertex)) = self.states.get_mut(edge.to).zip(self.graph.vertices.get(edge.to)) else { return };
         let is_member = edge.relation == ReferenceKind::Member;
         if self.is_closed.get_mut(number).is_some_and(|flag| !std::mem::replace(flag, true)) {

@@ -83,12 +83,12 @@ pub(super) fn cut_outside(
 struct DocumentMetadata {
     /// The position of the object whose name is the title.
     title: Option<usize>,
-    creator: Option<Creator>,
+    creator: Option<StixCreator>,
     /// For ids with several versions, the position of the newest. Only its values count.
     newest: HashMap<String, usize>,
 }
 
-struct Creator {
+struct StixCreator {
     uuid: ObjectUuid,
     json: String,
     /// The creator's own marking; `None` keeps the creator in the container, where detectors look for the source's name.
@@ -126,7 +126,7 @@ impl DocumentMetadata {
             let name = name.map(|(name, _)| format!(",\"name\":{}", quoted(&name))).unwrap_or_default();
             let is_anonymous = survey.widest.strip_attribution && marking.tlp <= survey.widest.tlp;
             let json = format!("{{\"uuid\":\"{}\"{name}}}", uuid.hyphenated());
-            Some(Creator { uuid, json, marking: (!is_anonymous && marking != survey.widest).then_some(marking) })
+            Some(StixCreator { uuid, json, marking: (!is_anonymous && marking != survey.widest).then_some(marking) })
         });
         Self { title: titles.map(|(.., at)| at), creator, newest }
     }

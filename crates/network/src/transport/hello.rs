@@ -82,18 +82,18 @@ pub struct HelloProof {
 
 /// First state of the hub authentication handshake: our identity frame is ready to be sent.
 pub struct Hello {
-    session: Session,
+    session: HelloSession,
 }
 
 /// Second state of the hub authentication handshake: the peer's identity frame was accepted, and signatures come next.
 pub struct HelloAgreed {
-    session: Session,
+    session: HelloSession,
     peer_body_digest: [u8; 32],
     peer: AuthenticatedPeer,
     own_authentication_key: Option<MlDsa65PublicKey>,
 }
 
-struct Session {
+struct HelloSession {
     membership: Arc<Membership>,
     role: Role,
     exporter: [u8; EXPORTER_BYTES],
@@ -160,8 +160,16 @@ impl Hello {
             roster_digest: membership.digest,
         });
         let ShownCertificate { key: peer_key, serial: peer_certificate } = peer;
-        let session =
-            Session { membership, role, exporter, own_hub, own_key, peer_key, peer_certificate, body: body.clone() };
+        let session = HelloSession {
+            membership,
+            role,
+            exporter,
+            own_hub,
+            own_key,
+            peer_key,
+            peer_certificate,
+            body: body.clone(),
+        };
         (Self { session }, body)
     }
 
@@ -279,7 +287,7 @@ impl AuthenticatedPeer {
     }
 }
 
-impl Session {
+impl HelloSession {
     /// label || suite || consortium || exporter || role || signer's hub || other hub || signer's key || other key ||
     /// SHA-256(signer's body). All parts have fixed lengths.
     fn message(

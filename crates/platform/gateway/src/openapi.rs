@@ -22,7 +22,7 @@ pub(crate) const ALTERNATE_KEY_HEADER: &str = "X-MISP-AUTH";
                    that PyMISP and MISP servers use. \
         An account sees only what policy allows, and no trace of the rest."
 ))]
-struct Description;
+struct OpenApiRoot;
 
 /// Errors that any request may get.
 const COMMON_ERRORS: [(&str, &str); 6] = [
@@ -38,7 +38,7 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
 const ONLY_READS: &str = "x-only-reads";
 
 pub(crate) fn document(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
-    complete(parts.into_iter().fold(Description::openapi(), OpenApi::merge_from))
+    complete(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
 }
 
 /// The path of a route in OpenAPI's syntax, which lacks axum's wildcards.

@@ -2,7 +2,7 @@
 
 use super::padding::padme;
 use super::segments::{BodyDigester, BodyLayout, LayoutError, SegmentDigests};
-use super::wire::{self, Extensions, HeaderError, HeaderMap};
+use super::wire::{self, HeaderError, HeaderExtensions, HeaderMap};
 use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{
@@ -19,7 +19,7 @@ pub struct EnvelopeHeader {
     terms: HeaderParams,
     commitment: KeyCommitment,
     segment_root: SegmentRoot,
-    extensions: Extensions,
+    extensions: HeaderExtensions,
 }
 
 /// The header fields that are known before encryption, called the *prefix*.
@@ -146,7 +146,7 @@ impl HeaderParams {
     /// The prefix: the header's map without key commitment and segment root. AAD of every segment and part of the key
     /// derivation.
     pub fn prefix(&self) -> Vec<u8> {
-        wire::encode_map(&self.to_map(HeaderForm::Prefix), &Extensions::default())
+        wire::encode_map(&self.to_map(HeaderForm::Prefix), &HeaderExtensions::default())
     }
 
     /// Completes the header with the values that result from encryption.
@@ -155,7 +155,7 @@ impl HeaderParams {
     /// [`HeaderError::Padded`] or [`HeaderError::Stanzas`] if a receiver would reject the header.
     pub fn complete(self, commitment: KeyCommitment, segment_root: SegmentRoot) -> Result<EnvelopeHeader, HeaderError> {
         self.check()?;
-        Ok(EnvelopeHeader { terms: self, commitment, segment_root, extensions: Extensions::default() })
+        Ok(EnvelopeHeader { terms: self, commitment, segment_root, extensions: HeaderExtensions::default() })
     }
 
     /// The sizes of the body's parts.
@@ -307,7 +307,7 @@ impl EnvelopeHeader {
 
     fn from_map(
         map: &HeaderMap,
-        extensions: Extensions,
+        extensions: HeaderExtensions,
         consortium: ConsortiumId,
         log: LogId,
     ) -> Result<Self, HeaderError> {

@@ -129,7 +129,7 @@ fn each_wrong_field_has_its_name() {
     let [audience, grant, direct] = all_kinds();
     let map = |header: &EnvelopeHeader| wire::decode_map(&header.to_wire()).unwrap().0;
     let check = |map: HeaderMap, expected: HeaderError| {
-        let bytes = wire::encode_map(&map, &Extensions::default());
+        let bytes = wire::encode_map(&map, &HeaderExtensions::default());
         assert_eq!(EnvelopeHeader::from_wire(&bytes, &CONSORTIUM, &LOG), Err(expected));
     };
     check(HeaderMap { consortium: Some(CONSORTIUM), ..map(&audience) }, HeaderError::ImpliedKey);

@@ -49,22 +49,22 @@ pub(super) struct HeaderMap {
 
 /// Raw extension entries. Their keys sort after all known keys, so they form the tail of the map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Extensions {
+pub(super) struct HeaderExtensions {
     count: u64,
     entries: Vec<u8>,
 }
 
-pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, Extensions), HeaderError> {
+pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, HeaderExtensions), HeaderError> {
     let map: HeaderMap = codec::decode(bytes, HEADER_BYTES_MAX)?;
     let known = codec::encode(&map);
     let (count_known, known_entries) = split_map(&known)?;
     let (count_all, all_entries) = split_map(bytes)?;
     let entries = all_entries.get(known_entries.len()..).unwrap_or_default().to_vec();
-    Ok((map, Extensions { count: count_all.saturating_sub(count_known), entries }))
+    Ok((map, HeaderExtensions { count: count_all.saturating_sub(count_known), entries }))
 }
 
 /// Encodes a header map followed by its extensions.
-pub(super) fn encode_map(map: &HeaderMap, extensions: &Extensions) -> Vec<u8> {
+pub(super) fn encode_map(map: &HeaderMap, extensions: &HeaderExtensions) -> Vec<u8> {
     let known = codec::encode(map);
     match split_map(&known) {
         Ok((count, entries)) if extensions.count > 0 => {

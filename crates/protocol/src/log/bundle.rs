@@ -195,7 +195,7 @@ pub struct BundleManifest {
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
-struct SealedManifest {
+struct DigestedManifest {
     #[cbor(n(0), with = "minicbor::bytes")]
     manifest: Vec<u8>,
     #[cbor(n(1), with = "minicbor::bytes")]
@@ -257,7 +257,7 @@ impl BundleManifest {
     pub fn to_bytes(&self) -> Vec<u8> {
         let manifest = codec::encode(self);
         let digest = file_digest(&manifest);
-        codec::encode(&SealedManifest { manifest, digest })
+        codec::encode(&DigestedManifest { manifest, digest })
     }
 
     /// Decodes a manifest and checks its digest, sort order, paths and layout version.
@@ -265,7 +265,7 @@ impl BundleManifest {
     /// # Errors
     /// A [`BundleError`]; among others for a path that could lead out of the bundle.
     pub fn decode(bytes: &[u8]) -> Result<Self, BundleError> {
-        let sealed: SealedManifest = codec::decode(bytes, BUNDLE_MANIFEST_BYTES_MAX)?;
+        let sealed: DigestedManifest = codec::decode(bytes, BUNDLE_MANIFEST_BYTES_MAX)?;
         ensure(sealed.digest == file_digest(&sealed.manifest), BundleError::Seal)?;
         let manifest: Self = codec::decode(&sealed.manifest, BUNDLE_MANIFEST_BYTES_MAX)?;
         ensure(manifest.layout == LAYOUT_VERSION, BundleError::Layout(manifest.layout))?;

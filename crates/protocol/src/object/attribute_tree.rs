@@ -10,7 +10,7 @@ use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::CtiObject;
 use crate::object::layout::{ObjectError, SYSTEM_LEAVES, TreeLayout};
 use crate::object::publish_share::{PublishShare, PublishedObject};
-use crate::object::subtrees::{Node, Subtrees};
+use crate::object::subtrees::{SubtreeNode, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::unit::{Attribute, Unit};
@@ -34,7 +34,7 @@ pub struct AttributeTree<'a> {
     pub(super) salts: Salts,
     pub(super) layout: TreeLayout,
     /// The hashes of the padding and system subtrees. Cached, because they are large and the same in every view.
-    frame: Vec<Node>,
+    frame: Vec<SubtreeNode>,
     root: ObjectRoot,
     /// The encoded full view, which the owner's copy and every unrestricted audience share.
     pub(super) full: OnceLock<Arc<EncodedViewBuffer>>,
@@ -95,7 +95,12 @@ impl<'a> AttributeTree<'a> {
 }
 
 /// Hashes the unit and attribute leaves selected by `is_wanted`, which is called in document order.
-fn unit_nodes(units: &Units, layout: &TreeLayout, salts: &Salts, is_wanted: &mut dyn FnMut() -> bool) -> Vec<Node> {
+fn unit_nodes(
+    units: &Units,
+    layout: &TreeLayout,
+    salts: &Salts,
+    is_wanted: &mut dyn FnMut() -> bool,
+) -> Vec<SubtreeNode> {
     let mut hasher = LeafHasher::default();
     // Units of different regions are interleaved, but each region's units arrive in leaf order.
     let mut regions: Vec<(Subtrees, u64)> =
@@ -121,16 +126,16 @@ fn unit_nodes(units: &Units, layout: &TreeLayout, salts: &Salts, is_wanted: &mut
 }
 
 /// Merges the unit nodes with the padding and system nodes into maximal complete subtrees.
-fn join(mut nodes: Vec<Node>, frame: &[Node]) -> Subtrees {
+fn join(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
     nodes.extend(frame);
-    nodes.sort_unstable_by_key(Node::start);
+    nodes.sort_unstable_by_key(SubtreeNode::start);
     let mut all = Subtrees::default();
     nodes.into_iter().for_each(|node| all.push(node));
     all
 }
 
 /// Hashes the system leaves and all padding.
-fn frame(layout: &TreeLayout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<Node> {
+fn frame(layout: &TreeLayout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<SubtreeNode> {
     let mut hasher = LeafHasher::default();
     let mut nodes = Subtrees::default();
     let mut put =

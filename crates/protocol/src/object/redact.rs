@@ -4,7 +4,7 @@ use crate::codec::encode;
 use crate::diagnostic::ensure;
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::publish_share::PublishShare;
-use crate::object::subtrees::{Node, Subtrees};
+use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::unit::{Attribute, Unit};
 use crate::object::view::read::{DisclosedLeafHasher, UnverifiedView, fold, in_memory};
 use crate::object::view::wire::{RedactedPart, ViewPayload, ViewUnit};
@@ -63,7 +63,7 @@ fn remove(
         openings.open(sent, table, &mut |index, hash| {
             disclosed.push_leaf(index, hash);
             if wanted.next() == Some(false) {
-                gone.push(Node { level: 0, index, hash });
+                gone.push(SubtreeNode { level: 0, index, hash });
             }
         })
     });
@@ -72,10 +72,10 @@ fn remove(
     let mut before = claimed.redacted.ok_or(ViewError::Form)?.rest.into_iter();
     fold(share.depth(), disclosed.as_slice(), &mut |level, index| {
         let hash = before.next()?;
-        gone.push(Node { level, index, hash });
+        gone.push(SubtreeNode { level, index, hash });
         Some(hash)
     })?;
-    gone.sort_unstable_by_key(Node::start);
+    gone.sort_unstable_by_key(SubtreeNode::start);
     let mut rest = Subtrees::default();
     gone.into_iter().for_each(|node| rest.push(node));
     let rest = rest.into_nodes().into_iter().map(|node| node.hash).collect();

@@ -5,13 +5,13 @@ use crate::object::tree_leaf::parent;
 
 /// A Merkle tree node that covers the leaves from `index << level` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Node {
+pub(super) struct SubtreeNode {
     pub(super) level: u8,
     pub(super) index: u64,
     pub(super) hash: NodeHash,
 }
 
-impl Node {
+impl SubtreeNode {
     pub(super) fn start(&self) -> u64 {
         self.index << self.level
     }
@@ -19,29 +19,29 @@ impl Node {
 
 /// The maximal complete subtrees so far. Nodes must be pushed from left to right.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Subtrees(Vec<Node>);
+pub(super) struct Subtrees(Vec<SubtreeNode>);
 
 impl Subtrees {
     pub(super) fn push_leaf(&mut self, index: u64, hash: NodeHash) {
-        self.push(Node { level: 0, index, hash });
+        self.push(SubtreeNode { level: 0, index, hash });
     }
 
-    pub(super) fn push(&mut self, mut node: Node) {
+    pub(super) fn push(&mut self, mut node: SubtreeNode) {
         while let Some(left) = self.0.last()
             && node.index % 2 == 1
             && (left.level, left.index + 1) == (node.level, node.index)
         {
-            node = Node { level: node.level + 1, index: node.index / 2, hash: parent(&left.hash, &node.hash) };
+            node = SubtreeNode { level: node.level + 1, index: node.index / 2, hash: parent(&left.hash, &node.hash) };
             self.0.pop();
         }
         self.0.push(node);
     }
 
-    pub(super) fn as_slice(&self) -> &[Node] {
+    pub(super) fn as_slice(&self) -> &[SubtreeNode] {
         &self.0
     }
 
-    pub(super) fn into_nodes(self) -> Vec<Node> {
+    pub(super) fn into_nodes(self) -> Vec<SubtreeNode> {
         self.0
     }
 }

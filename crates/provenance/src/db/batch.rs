@@ -10,7 +10,7 @@ use super::embedded::RocksBackend;
 use super::{Backend, CommitMode, Db};
 use crate::db::{PiecesGuard, PiecesId, PiecesRef};
 use crate::error::Result;
-use crate::postgres::{Durability, PostgresBatch, Tables};
+use crate::postgres::{Durability, PgTables, PostgresBatch};
 use crate::schema::{Cf, range_end};
 
 pub(crate) struct Batch<'a> {
@@ -41,7 +41,7 @@ pub(crate) struct ChangePosition {
 
 enum BackendBatch<'a> {
     Embedded(&'a RocksBackend, WriteBatch),
-    Postgres(&'a Tables, PostgresBatch),
+    Postgres(&'a PgTables, PostgresBatch),
 }
 
 impl Db {

@@ -27,7 +27,7 @@ use crate::logs::StoredHead;
 use crate::own_log::{DurableAppend, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
-pub(crate) struct Executor {
+pub(crate) struct WriterLoop {
     store: Arc<Store>,
     fence: Fence,
     signers: Signers,
@@ -67,7 +67,7 @@ struct InFlightAppend {
 /// Longest sleep, so that a stopped clock elsewhere cannot stop the thread.
 const NAP_MAX: Duration = Duration::from_secs(1);
 
-impl Executor {
+impl WriterLoop {
     pub(crate) fn new(
         store: Arc<Store>,
         fence: Fence,

@@ -11,7 +11,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::writer::PeerHeadReport;
 use cresset_token::keystore::KeyStore;
 
-use super::executor::Executor;
+use super::executor::WriterLoop;
 use super::message::WriterMessage;
 use super::signer::Signers;
 use super::{
@@ -255,7 +255,7 @@ impl LogWriter {
         let store = Arc::clone(&self.store);
         let events = Arc::clone(&self.events);
         let status = Arc::clone(&self.status);
-        let executor = Executor::new(store, fence, config, signers, events, status)?;
+        let executor = WriterLoop::new(store, fence, config, signers, events, status)?;
         let thread = std::thread::Builder::new()
             .name("log-writer".into())
             .spawn(move || executor.run(&inbox))

@@ -26,11 +26,11 @@ pub(crate) enum WriterMessage {
 /// One of the two signatures of a signing job.
 pub(crate) struct SignatureHalf {
     pub(super) job: u64,
-    pub(super) result: HalfResult,
+    pub(super) result: SignatureResult,
     pub(super) took: Duration,
 }
 
-pub(super) enum HalfResult {
+pub(super) enum SignatureResult {
     P384(Result<P384Signature, KeyStoreError>),
     MlDsa65(Result<MlDsa65Signature, KeyStoreError>),
 }

@@ -9,7 +9,7 @@ use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::{KeyName, KeyStore};
 
 use super::LogKeyNames;
-use super::message::{HalfResult, SignatureHalf, WriterMessage};
+use super::message::{SignatureHalf, SignatureResult, WriterMessage};
 
 /// The two signing threads and their current job.
 pub(crate) struct Signers {
@@ -40,10 +40,10 @@ impl Signers {
         let (ml_dsa_65, ml_dsa_65_jobs) = sync_channel::<SigningJob>(1);
         let store = Arc::clone(&keys);
         spawn("sign-p384", p384_jobs, results.clone(), move |job| {
-            HalfResult::P384(store.sign_p384(&job.key, &job.message))
+            SignatureResult::P384(store.sign_p384(&job.key, &job.message))
         });
         spawn("sign-ml-dsa", ml_dsa_65_jobs, results.clone(), move |job| {
-            HalfResult::MlDsa65(keys.sign_ml_dsa_65(&job.key, &job.message))
+            SignatureResult::MlDsa65(keys.sign_ml_dsa_65(&job.key, &job.message))
         });
         Self { p384, ml_dsa_65, job: 0, parts: None }
     }
@@ -68,8 +68,8 @@ impl Signers {
         let parts = self.parts.as_mut().filter(|_| half.job == self.job)?;
         parts.took = parts.took.max(half.took);
         match half.result {
-            HalfResult::P384(result) => parts.p384 = Some(result),
-            HalfResult::MlDsa65(result) => parts.ml_dsa_65 = Some(result),
+            SignatureResult::P384(result) => parts.p384 = Some(result),
+            SignatureResult::MlDsa65(result) => parts.ml_dsa_65 = Some(result),
         }
         if parts.p384.is_none() || parts.ml_dsa_65.is_none() {
             return None;
@@ -87,7 +87,7 @@ fn spawn(
     name: &str,
     jobs: std::sync::mpsc::Receiver<SigningJob>,
     results: SyncSender<WriterMessage>,
-    sign: impl Fn(&SigningJob) -> HalfResult + Send + 'static,
+    sign: impl Fn(&SigningJob) -> SignatureResult + Send + 'static,
 ) {
     let run = move || {
         for job in jobs {

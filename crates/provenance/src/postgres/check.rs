@@ -1,7 +1,7 @@
 //! Rejects a server whose configuration could lose acknowledged commits.
 
 use super::connection::{Connection, READ_TIMEOUT};
-use super::servers::Servers;
+use super::servers::PgServers;
 use crate::error::PostgresError;
 
 /// Minimum PostgreSQL version. It added `idle_session_timeout`, which releases the lock of a stalled writer.
@@ -29,7 +29,7 @@ pub struct DatabaseStatus {
     pub standbys: u64,
 }
 
-pub(super) fn check(servers: &Servers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
+pub(super) fn check(servers: &PgServers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
     let name = servers.database.clone();
     let host = servers.host(primary.server).to_owned();
     let (status, fsync) = primary.run(READ_TIMEOUT, move |session| {

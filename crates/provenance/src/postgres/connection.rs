@@ -20,7 +20,7 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// Long enough for Patroni to replace a synchronous standby.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 
-type Job = Box<dyn FnOnce(&mut Session) + Send>;
+type Job = Box<dyn FnOnce(&mut PgSession) + Send>;
 
 /// A PostgreSQL connection on its own thread. Dropping it closes the connection once the current job has ended.
 pub(super) struct Connection {
@@ -29,7 +29,7 @@ pub(super) struct Connection {
     pub(super) server: usize,
 }
 
-pub(super) struct Session {
+pub(super) struct PgSession {
     pub(super) client: Client,
     statements: HashMap<String, Statement>,
     warning: Arc<Mutex<Option<String>>>,
@@ -63,7 +63,7 @@ impl Connection {
             config.notice_callback(move |notice| *lock(&noted) = Some(notice.message().to_owned()));
             match connect_directly(&config, tls) {
                 Ok(client) => {
-                    let mut session = Session { client, statements: HashMap::new(), warning };
+                    let mut session = PgSession { client, statements: HashMap::new(), warning };
                     drop(report.send(Ok(())));
                     inbox.iter().for_each(|job| job(&mut session));
                 }
@@ -78,7 +78,7 @@ impl Connection {
     pub(super) fn run<T: Send + 'static>(
         &self,
         timeout: Duration,
-        job: impl FnOnce(&mut Session) -> Result<T, PgSessionError> + Send + 'static,
+        job: impl FnOnce(&mut PgSession) -> Result<T, PgSessionError> + Send + 'static,
     ) -> Result<T, PgSessionError> {
         let (report, done) = channel();
         drop(self.jobs.send(Box::new(move |session| drop(report.send(job(session))))));
@@ -97,7 +97,7 @@ fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, P
     Err(PgSessionError { remedy: Some(diagnosis::POOLER), ..fault })
 }
 
-impl Session {
+impl PgSession {
     /// Prepares the statement at its first use.
     pub(super) fn query(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, PgSessionError> {
         let statement = match self.statements.get(sql) {

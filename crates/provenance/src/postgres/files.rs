@@ -2,7 +2,7 @@
 
 use super::layout::FILES;
 use super::pages::PagedRows;
-use super::tables::Tables;
+use super::tables::PgTables;
 use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 
@@ -15,7 +15,7 @@ pub const FILE_BYTES_MAX: usize = 64 << 20;
 ///
 /// Calls fail with [`PostgresError::Unavailable`] if no server responds, and [`PostgresError::Lost`] once the lease is lost.
 #[derive(Clone)]
-pub struct PostgresFiles(pub(super) Tables);
+pub struct PostgresFiles(pub(super) PgTables);
 
 impl PostgresFiles {
     /// The content of a file.

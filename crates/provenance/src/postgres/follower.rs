@@ -12,7 +12,7 @@ use super::layout::{COUNTERS, LAYOUT, STATE};
 use super::lock;
 use super::pool::Pool;
 use super::progress::{CommitCounters, ReplicaChanges};
-use super::servers::{ConnectionPurpose, Servers};
+use super::servers::{ConnectionPurpose, PgServers};
 use crate::error::PostgresError;
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -40,7 +40,7 @@ pub enum ReadFrom {
 
 type Listener = Box<dyn Fn(&ReplicaChanges) + Send + Sync>;
 
-pub(crate) struct Follower {
+pub(crate) struct ReplicaPoller {
     pub(super) pool: Pool,
     pub(super) refused_writes: AtomicU64,
     preference: ReadFrom,
@@ -78,8 +78,8 @@ struct ServerPoll {
     counters: CommitCounters,
 }
 
-impl Follower {
-    pub(super) fn start(servers: &Arc<Servers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
+impl ReplicaPoller {
+    pub(super) fn start(servers: &Arc<PgServers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
         let polls = (0..servers.count()).map(|_| None).collect();
         let current = CommitCounters::default();
         let state = ReplicationState { polls, history: VecDeque::new(), current, wanted: Instant::now() };
@@ -230,7 +230,7 @@ impl ReplicationState {
 }
 
 /// Polls one server for as long as the follower exists.
-fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
+fn watch(follower: &Weak<ReplicaPoller>, servers: &PgServers, server: usize) {
     let mut kept = None;
     let mut was_primary = false;
     loop {

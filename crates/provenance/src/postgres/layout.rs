@@ -1,6 +1,6 @@
 //! The tables: `rows`, with one partition `rows_FAMILY` per column family, and `writer`, which holds the epoch.
 
-use super::connection::{PgSessionError, Session};
+use super::connection::{PgSession, PgSessionError};
 use crate::schema::Cf;
 
 /// Version of the tables and of `apply`.
@@ -51,7 +51,7 @@ const TABLES: &str = "
     END $$;";
 
 /// Creates what is missing, in one transaction. Returns the layout that the tables have.
-pub(super) fn create(session: &mut Session, schema: &str) -> Result<i32, PgSessionError> {
+pub(super) fn create(session: &mut PgSession, schema: &str) -> Result<i32, PgSessionError> {
     let sql =
         "SELECT relname::text FROM pg_namespace n LEFT JOIN pg_class ON relnamespace = n.oid WHERE nspname::text = $1";
     let rows = session.query(sql, &[&schema])?;

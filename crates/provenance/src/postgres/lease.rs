@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::files::PostgresFiles;
 use super::scrub;
-use super::servers::Servers;
-use super::tables::{Databases, Tables};
-use super::writer::{LeaseLoss, Writer};
+use super::servers::PgServers;
+use super::tables::{Databases, PgTables};
+use super::writer::{LeaseLoss, PgWriter};
 use crate::error::PostgresError;
 
 /// The right to write: an advisory lock and an epoch. A thread keeps it alive; the server ends it after 20 s of silence.
@@ -17,18 +17,22 @@ use crate::error::PostgresError;
 #[derive(Clone)]
 pub struct Lease {
     pub(crate) databases: Databases,
-    writers: Vec<Arc<Writer>>,
+    writers: Vec<Arc<PgWriter>>,
     epoch: u64,
     loss: Arc<LeaseLoss>,
 }
 
 impl Lease {
-    pub(super) fn try_acquire(main: &Arc<Servers>, keys: Option<&Arc<Servers>>) -> Result<Option<Self>, PostgresError> {
+    pub(super) fn try_acquire(
+        main: &Arc<PgServers>,
+        keys: Option<&Arc<PgServers>>,
+    ) -> Result<Option<Self>, PostgresError> {
         let loss = Arc::new(LeaseLoss::default());
         let Some(main) = acquire_writer(main, &loss)? else { return Ok(None) };
         let keys = keys.map_or_else(|| Ok(Some(Arc::clone(&main))), |keys| acquire_writer(keys, &loss))?;
         let Some(keys) = keys else { return Ok(None) };
-        let databases = Databases { main: Tables::Writer(Arc::clone(&main)), keys: Tables::Writer(Arc::clone(&keys)) };
+        let databases =
+            Databases { main: PgTables::Writer(Arc::clone(&main)), keys: PgTables::Writer(Arc::clone(&keys)) };
         Ok(Some(Self { databases, epoch: main.epoch(), writers: vec![main, keys], loss }))
     }
 
@@ -77,8 +81,8 @@ impl Lease {
 }
 
 /// Becomes the writer of one database, and starts the background removal of erased rows from its files.
-fn acquire_writer(servers: &Arc<Servers>, loss: &Arc<LeaseLoss>) -> Result<Option<Arc<Writer>>, PostgresError> {
-    let Some(writer) = Writer::try_acquire(servers, loss)? else { return Ok(None) };
+fn acquire_writer(servers: &Arc<PgServers>, loss: &Arc<LeaseLoss>) -> Result<Option<Arc<PgWriter>>, PostgresError> {
+    let Some(writer) = PgWriter::try_acquire(servers, loss)? else { return Ok(None) };
     scrub::start(&writer)?;
     Ok(Some(writer))
 }

@@ -46,10 +46,10 @@ pub(crate) use pages::PagedRows;
 pub(crate) use prefetched::PrefetchedRows;
 pub use progress::ReplicaChanges;
 pub use replica::Replica;
-use servers::Servers;
+use servers::PgServers;
 pub use settings::{DatabaseSettings, Settings};
 pub(crate) use snapshot::Snapshot;
-pub(crate) use tables::{Databases, Tables};
+pub(crate) use tables::{Databases, PgTables};
 pub(crate) use writes::{Durability, PostgresBatch};
 
 pub use self::{PostgresFiles as Files, ReplicaChanges as Changes}; // former names
@@ -59,8 +59,8 @@ pub(crate) type Row = (Vec<u8>, Vec<u8>);
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
 #[derive(Clone)]
 pub struct Postgres {
-    main: Arc<Servers>,
-    keys: Option<Arc<Servers>>,
+    main: Arc<PgServers>,
+    keys: Option<Arc<PgServers>>,
 }
 
 impl Postgres {
@@ -70,7 +70,7 @@ impl Postgres {
     /// [`PostgresError::Settings`].
     pub fn new(settings: &Settings) -> Result<Self, PostgresError> {
         settings.validate()?;
-        let servers = |database| Servers::new(database, settings.single_server).map(Arc::new);
+        let servers = |database| PgServers::new(database, settings.single_server).map(Arc::new);
         Ok(Self { main: servers(&settings.database)?, keys: settings.key_database.as_ref().map(servers).transpose()? })
     }
 

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 
 use super::Row;
-use super::connection::{Connection, READ_TIMEOUT, Session};
-use super::tables::Tables;
+use super::connection::{Connection, PgSession, READ_TIMEOUT};
+use super::tables::PgTables;
 use crate::error::PostgresError;
 use crate::schema::range_end;
 
@@ -20,7 +20,7 @@ const BYTES_PER_ROW: usize = 8 << 10;
 
 /// The rows of a key range.
 pub(crate) struct PagedRows<'a> {
-    tables: &'a Tables,
+    tables: &'a PgTables,
     /// Reads every page from this connection's transaction instead.
     transaction: Option<&'a Connection>,
     sql: String,
@@ -33,7 +33,7 @@ pub(crate) struct PagedRows<'a> {
 
 impl<'a> PagedRows<'a> {
     /// Rows with a prefix, from `from` on.
-    pub(crate) fn forward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+    pub(crate) fn forward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
         if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
             return Self::complete(tables, rows.into());
         }
@@ -41,7 +41,7 @@ impl<'a> PagedRows<'a> {
     }
 
     /// Rows with a prefix, from `from` down.
-    pub(crate) fn backward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+    pub(crate) fn backward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
         if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
             return Self::complete(tables, rows.into_iter().rev().collect());
         }
@@ -50,18 +50,18 @@ impl<'a> PagedRows<'a> {
     }
 
     /// All rows of a family, as an open transaction sees them.
-    pub(super) fn in_transaction(tables: &'a Tables, transaction: &'a Connection, family: &str) -> Self {
+    pub(super) fn in_transaction(tables: &'a PgTables, transaction: &'a Connection, family: &str) -> Self {
         let all = Self::new(tables, rows_query(family, "ASC"), (Vec::new(), range_end(&[])));
         Self { transaction: Some(transaction), ..all }
     }
 
-    fn new(tables: &'a Tables, sql: String, range: (Vec<u8>, Vec<u8>)) -> Self {
+    fn new(tables: &'a PgTables, sql: String, range: (Vec<u8>, Vec<u8>)) -> Self {
         let limit = FIRST_PAGE_ROWS;
         let rows = VecDeque::new();
         Self { tables, transaction: None, sql, is_backward: false, range: Some(range), limit, rows }
     }
 
-    fn complete(tables: &'a Tables, rows: VecDeque<Row>) -> Self {
+    fn complete(tables: &'a PgTables, rows: VecDeque<Row>) -> Self {
         Self { range: None, rows, ..Self::new(tables, String::new(), Default::default()) }
     }
 
@@ -71,7 +71,7 @@ impl<'a> PagedRows<'a> {
         let sql = self.sql.clone();
         let range = (from.clone(), end.clone());
         let limit = self.limit;
-        let page = move |session: &mut Session| {
+        let page = move |session: &mut PgSession| {
             let limits = [limit, limit * BYTES_PER_ROW].map(|limit| i64::try_from(limit).unwrap_or(i64::MAX));
             let found = session.query(&sql, &[&range.0, &range.1, &limits[0], &limits[1]])?;
             let mut rows = Vec::new();

@@ -3,31 +3,31 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
-use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOUT, Session};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT};
 use super::lock;
-use super::servers::{ConnectionPurpose, Servers};
+use super::servers::{ConnectionPurpose, PgServers};
 
 /// Pool size. Small enough for several processes to share PostgreSQL's default limit of 100 connections.
 const CONNECTIONS_MAX: usize = 8;
 
 pub(super) struct Pool {
-    pub(super) servers: Arc<Servers>,
+    pub(super) servers: Arc<PgServers>,
     server: AtomicUsize,
     /// Set for a writer, whose reads must come from the primary that it writes to.
     epoch: Option<i64>,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
     returned: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct PoolState {
     idle: Vec<Connection>,
     /// Connections in use, by server: those stuck at a failed server must not block the next one.
     busy: Vec<usize>,
 }
 
 impl Pool {
-    pub(super) fn new(servers: &Arc<Servers>, server: usize, epoch: Option<i64>) -> Self {
+    pub(super) fn new(servers: &Arc<PgServers>, server: usize, epoch: Option<i64>) -> Self {
         let servers = Arc::clone(servers);
         let server = AtomicUsize::new(server);
         Self { servers, server, epoch, state: Mutex::default(), returned: Condvar::new() }
@@ -50,9 +50,9 @@ impl Pool {
 
     pub(super) fn run<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&mut Session) -> Result<T, PgSessionError> + Send + 'static,
+        job: impl FnOnce(&mut PgSession) -> Result<T, PgSessionError> + Send + 'static,
     ) -> Result<T, PgSessionError> {
-        let is_full = |state: &mut State| {
+        let is_full = |state: &mut PoolState| {
             let server = self.server();
             state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
         };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use super::connection::{PgSessionError, Session};
+use super::connection::{PgSession, PgSessionError};
 use super::writes::{PostgresBatch, TouchedKeys};
 use super::{Row, lock};
 use crate::schema::range_end;
@@ -18,10 +18,10 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// Tracks a writer's live sets of prefetched rows.
 #[derive(Default)]
-pub(super) struct PrefetchRegistry(Mutex<State>);
+pub(super) struct PrefetchRegistry(Mutex<PrefetchState>);
 
 #[derive(Default)]
-struct State {
+struct PrefetchState {
     sets: Vec<Weak<PrefetchedRows>>,
     committing: TouchedKeys,
 }
@@ -69,7 +69,7 @@ impl PrefetchRegistry {
 
 impl PrefetchedRows {
     /// Reads the prefixes that are still registered.
-    pub(super) fn query(&self, session: &mut Session) -> Result<(), PgSessionError> {
+    pub(super) fn query(&self, session: &mut PgSession) -> Result<(), PgSessionError> {
         let starts: Vec<Vec<u8>> = lock(&self.rows).keys().cloned().collect();
         let ends: Vec<Vec<u8>> = starts.iter().map(|prefix| range_end(prefix)).collect();
         let sql = format!(

@@ -5,28 +5,28 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::files::PostgresFiles;
-use super::follower::{Follower, ReadFrom};
+use super::follower::{ReadFrom, ReplicaPoller};
 use super::progress::ReplicaChanges;
-use super::servers::Servers;
-use super::tables::{Databases, Tables};
+use super::servers::PgServers;
+use super::tables::{Databases, PgTables};
 use crate::error::PostgresError;
 
 /// Read-only access that moves to another server when its own fails or falls behind. Each server is polled ten times a second.
 #[derive(Clone)]
 pub struct Replica {
-    main: Arc<Follower>,
-    keys: Arc<Follower>,
+    main: Arc<ReplicaPoller>,
+    keys: Arc<ReplicaPoller>,
 }
 
 impl Replica {
     pub(super) fn start(
-        main: &Arc<Servers>,
-        keys: Option<&Arc<Servers>>,
+        main: &Arc<PgServers>,
+        keys: Option<&Arc<PgServers>>,
         preference: ReadFrom,
     ) -> Result<Self, PostgresError> {
-        let main = Follower::start(main, preference)?;
+        let main = ReplicaPoller::start(main, preference)?;
         // Read keys from their primary: a standby of the key database could lack the key of an object that is already visible.
-        let keys = keys.map_or_else(|| Ok(Arc::clone(&main)), |keys| Follower::start(keys, ReadFrom::Primary))?;
+        let keys = keys.map_or_else(|| Ok(Arc::clone(&main)), |keys| ReplicaPoller::start(keys, ReadFrom::Primary))?;
         Ok(Self { main, keys })
     }
 
@@ -73,6 +73,6 @@ impl Replica {
     }
 
     pub(crate) fn databases(&self) -> Databases {
-        Databases { main: Tables::Reader(Arc::clone(&self.main)), keys: Tables::Reader(Arc::clone(&self.keys)) }
+        Databases { main: PgTables::Reader(Arc::clone(&self.main)), keys: PgTables::Reader(Arc::clone(&self.keys)) }
     }
 }

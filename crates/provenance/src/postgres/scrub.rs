@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use postgres::error::SqlState;
 
-use super::connection::{PgSessionError, Session};
+use super::connection::{PgSession, PgSessionError};
 use super::layout::{FILES, KEY_SLOTS, STATE};
 use super::lock;
 use super::pages::PagedRows;
 use super::scrub_queue::DUE;
 use super::servers::ConnectionPurpose;
-use super::tables::Tables;
-use super::writer::Writer;
+use super::tables::PgTables;
+use super::writer::PgWriter;
 use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 use crate::schema::Cf;
@@ -27,7 +27,7 @@ const TABLE_BYTES_MAX: i64 = 64 << 20;
 type ScrubRequest = (Vec<u8>, Vec<u8>);
 
 /// Scrubs in the background until the lease ends.
-pub(super) fn start(writer: &Arc<Writer>) -> Result<(), PgSessionError> {
+pub(super) fn start(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
     let loss = Arc::clone(&writer.loss);
     let writer = Arc::downgrade(writer);
     std::thread::Builder::new().name("postgres-scrub".into()).spawn(move || {
@@ -47,18 +47,18 @@ pub(super) fn start(writer: &Arc<Writer>) -> Result<(), PgSessionError> {
     Ok(())
 }
 
-pub(super) fn requests(writer: &Arc<Writer>) -> Result<Vec<ScrubRequest>, PostgresError> {
-    PagedRows::forward(&Tables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
+pub(super) fn requests(writer: &Arc<PgWriter>) -> Result<Vec<ScrubRequest>, PostgresError> {
+    PagedRows::forward(&PgTables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
 }
 
 /// Rewrites the tables of these requests, and deletes the requests whose rows are gone. The writer remembers a failure, for its status.
-pub(super) fn rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
+pub(super) fn rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     let outcome = try_rewrite(writer, requests);
     *lock(&writer.scrub_failure) = outcome.clone().err();
     outcome
 }
 
-fn try_rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
+fn try_rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     if requests.is_empty() {
         return Ok(());
     }
@@ -96,7 +96,7 @@ fn try_rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), Postgre
 ///
 /// `VACUUM FULL` copies deleted rows that some transaction might still see, and records its horizon as `relfrozenxid`. A request is
 /// committed with its erasure or after it, so the rows are gone if every request is older than that horizon.
-fn rewrite_table(session: &mut Session, family: &str, requests: &[Vec<u8>]) -> Result<bool, PgSessionError> {
+fn rewrite_table(session: &mut PgSession, family: &str, requests: &[Vec<u8>]) -> Result<bool, PgSessionError> {
     let size: i64 = session.query_one(&format!("SELECT pg_table_size('rows_{family}')"), &[])?.try_get(0)?;
     if !KEY_SLOTS.contains(&family) && size > TABLE_BYTES_MAX {
         return Ok(true);

@@ -36,7 +36,7 @@ pub(super) enum ConnectionPurpose {
     Lock,
 }
 
-pub(super) struct Servers {
+pub(super) struct PgServers {
     pub(super) database: String,
     pub(super) schema: String,
     pub(super) single_server: bool,
@@ -54,7 +54,7 @@ struct Server {
     threads: Arc<()>,
 }
 
-impl Servers {
+impl PgServers {
     pub(super) fn new(settings: &DatabaseSettings, single_server: bool) -> Result<Self, PostgresError> {
         let addresses = settings.addresses()?.into_iter().zip(settings.hosts.clone());
         settings.password_file.as_deref().map(password).transpose()?;

@@ -5,7 +5,7 @@ use super::connection::{CONNECT_TIMEOUT, Connection};
 use super::layout::{FILES, KEY_SLOTS};
 use super::pages::PagedRows;
 use super::servers::ConnectionPurpose;
-use super::tables::{Databases, Tables};
+use super::tables::{Databases, PgTables};
 use crate::error::{PostgresError, Result};
 use crate::schema::Cf;
 
@@ -49,7 +49,7 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-fn begin(tables: &Tables) -> Result<Connection, PostgresError> {
+fn begin(tables: &PgTables) -> Result<Connection, PostgresError> {
     tables.ensure_held()?;
     let connection = tables.pool().connect(tables.pool().server(), ConnectionPurpose::Read)?;
     connection.run(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute(BEGIN)?))?;

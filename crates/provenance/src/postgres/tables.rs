@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::connection::{CONNECT_TIMEOUT, PgSessionError, Session};
-use super::follower::Follower;
+use super::connection::{CONNECT_TIMEOUT, PgSession, PgSessionError};
+use super::follower::ReplicaPoller;
 use super::pool::Pool;
 use super::prefetched::PrefetchedRows;
-use super::writer::Writer;
+use super::writer::PgWriter;
 use super::writes::{Durability, PostgresBatch};
 use super::{Row, scrub_queue};
 use crate::error::PostgresError;
@@ -22,17 +22,17 @@ const PREFETCHED_MAX: usize = 4_096;
 /// The main and key databases of a store, which may be the same.
 #[derive(Clone)]
 pub(crate) struct Databases {
-    pub(crate) main: Tables,
-    pub(crate) keys: Tables,
+    pub(crate) main: PgTables,
+    pub(crate) keys: PgTables,
 }
 
 #[derive(Clone)]
-pub(crate) enum Tables {
-    Writer(Arc<Writer>),
-    Reader(Arc<Follower>),
+pub(crate) enum PgTables {
+    Writer(Arc<PgWriter>),
+    Reader(Arc<ReplicaPoller>),
 }
 
-impl Tables {
+impl PgTables {
     pub(crate) fn get(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, PostgresError> {
         if let Some(rows) = self.prefetched(family, key) {
             return Ok(rows.into_iter().find(|(found, _)| found == key).map(|(_, value)| value));
@@ -147,7 +147,7 @@ impl Tables {
         self.commit(writes, Durability::Deferred)
     }
 
-    /// See [`Writer::confirm_reads`].
+    /// See [`PgWriter::confirm_reads`].
     pub(crate) fn confirm_reads(&self) -> Result<(), PostgresError> {
         match self {
             Self::Writer(writer) => writer.confirm_reads(),
@@ -180,7 +180,7 @@ impl Tables {
     /// Runs a read, retrying connection failures for long enough that a replica can switch servers.
     pub(super) fn read<T: Send + 'static>(
         &self,
-        job: impl Fn(&mut Session) -> Result<T, PgSessionError> + Send + Sync + 'static,
+        job: impl Fn(&mut PgSession) -> Result<T, PgSessionError> + Send + Sync + 'static,
     ) -> Result<T, PostgresError> {
         let job = Arc::new(job);
         let mut first_failure = None;

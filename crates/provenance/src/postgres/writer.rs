@@ -11,13 +11,13 @@ use aws_lc_rs::digest::{SHA256, digest};
 use cresset_protocol::codec;
 
 use super::check::check;
-use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOUT, Session, WRITE_TIMEOUT};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT, WRITE_TIMEOUT};
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
 use super::lock;
 use super::pool::Pool;
 use super::prefetched::PrefetchRegistry;
 use super::progress::CommitCounters;
-use super::servers::{ConnectionPurpose, SILENCE_MAX, Servers};
+use super::servers::{ConnectionPurpose, PgServers, SILENCE_MAX};
 use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 
@@ -34,7 +34,7 @@ pub(super) struct LeaseLoss {
     happened: Condvar,
 }
 
-pub(crate) struct Writer {
+pub(crate) struct PgWriter {
     pub(super) pool: Pool,
     pub(super) prefetched: PrefetchRegistry,
     epoch: i64,
@@ -64,9 +64,9 @@ impl LeaseLoss {
     }
 }
 
-impl Writer {
+impl PgWriter {
     pub(super) fn try_acquire(
-        servers: &Arc<Servers>,
+        servers: &Arc<PgServers>,
         loss: &Arc<LeaseLoss>,
     ) -> Result<Option<Arc<Self>>, PostgresError> {
         let session = servers.primary()?;
@@ -146,14 +146,14 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for PgWriter {
     fn drop(&mut self) {
         self.release();
     }
 }
 
 /// Takes the lock and returns the new epoch. Once that is replicated, so is everything that earlier writers left.
-fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
+fn take_over(servers: &PgServers, lock: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
     let key = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
     let key = i64::from_be_bytes(key.as_ref().first_chunk().copied().unwrap_or_default());
     let schema = servers.schema.clone();
@@ -184,7 +184,7 @@ fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Resul
 }
 
 /// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.
-fn ensure_still_safe(session: &mut Session, single_server: bool) -> Result<(), PgSessionError> {
+fn ensure_still_safe(session: &mut PgSession, single_server: bool) -> Result<(), PgSessionError> {
     let sql =
         "SELECT current_setting('fsync') = 'on' AND ($1 OR trim(current_setting('synchronous_standby_names')) <> '')";
     // Discard the SQLSTATE, because this error does not mean that the commit was rolled back.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::connection::{PgSessionError, Session};
+use super::connection::{PgSession, PgSessionError};
 
 /// How durable a commit must be before the call returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl PostgresBatch {
     /// One transaction, in one round trip.
     pub(super) fn apply(
         self,
-        session: &mut Session,
+        session: &mut PgSession,
         epoch: i64,
         synchronous_commit: &str,
     ) -> Result<(), PgSessionError> {

@@ -17,7 +17,7 @@ use crate::operations::user_number;
 
 #[derive(Template)]
 #[template(path = "accounts/new.html")]
-struct NewPage {
+struct NewAccountPage {
     page: Page,
     form: FormFields,
     is_constituent: bool,
@@ -118,7 +118,7 @@ fn kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind, ClientKind),
 fn page(viewer: &Viewer, form: FormFields) -> PageResult {
     let kind = kind(viewer, &form)?.1;
     let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), sector_name(name)));
-    let page = NewPage {
+    let page = NewAccountPage {
         page: viewer.page(navigation::ACCOUNTS, "Add an account"),
         is_constituent: kind == ClientKind::Constituent,
         is_person: kind == ClientKind::Person,

@@ -13,7 +13,7 @@ use crate::navigation;
 
 #[derive(Template)]
 #[template(path = "alerts/new.html")]
-struct NewPage {
+struct NewAlertPage {
     page: Page,
     form: FormFields,
     hubs: SelectOptions,
@@ -134,7 +134,7 @@ fn current_values(entry: &AlertEntry) -> FormFields {
 fn new_page(viewer: &Viewer, form: FormFields) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Send an alert");
     let hub = &viewer.context().hub;
-    render_with(form.status(), &NewPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
+    render_with(form.status(), &NewAlertPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
 }
 
 fn update_page(viewer: &Viewer, entry: AlertEntry, form: FormFields) -> PageResult {

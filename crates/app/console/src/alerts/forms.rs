@@ -22,7 +22,7 @@ pub(super) type SelectOptions = Vec<(String, String)>;
 
 #[derive(Template)]
 #[template(path = "alerts/sent.html")]
-struct SentPage {
+struct AlertSentPage {
     page: Page,
     sent: AlertSendResult,
     next: String,
@@ -33,7 +33,7 @@ pub(super) fn finish(viewer: &Viewer, sent: AlertSendResult, next: String) -> Pa
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
     }
-    render(&SentPage { page: viewer.page(navigation::ALERTS, "Sent"), sent, next })
+    render(&AlertSentPage { page: viewer.page(navigation::ALERTS, "Sent"), sent, next })
 }
 
 /// Adds an error to the form, so that the form can be shown again with the user's input.

@@ -23,7 +23,7 @@ struct ListPage {
 
 #[derive(Template)]
 #[template(path = "alerts/ask.html")]
-struct AskPage {
+struct NewRequestPage {
     page: Page,
     form: FormFields,
     hubs: SelectOptions,
@@ -95,7 +95,7 @@ fn ask_page(viewer: &Viewer, form: FormFields) -> PageResult {
     let title = if form.has("kind", MessageKind::FalsePositive) { "Report a false positive" } else { "Ask other hubs" };
     let page = viewer.page(navigation::ALERTS, title);
     let hubs = forms::hubs(&viewer.context().hub);
-    render_with(form.status(), &AskPage { page, form, hubs })
+    render_with(form.status(), &NewRequestPage { page, form, hubs })
 }
 
 async fn thread_page(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form: FormFields) -> PageResult {

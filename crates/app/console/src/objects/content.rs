@@ -28,7 +28,7 @@ const RULES_PER_PAGE: usize = 10;
 
 /// How an object is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Presentation {
+pub(super) enum ObjectPageKind {
     Report,
     Advisory,
     Rules,
@@ -48,7 +48,7 @@ pub(super) struct ObjectOverview {
 
 /// One page of an object. At most one of the lists has items.
 pub(super) struct PagedObjectContent {
-    pub(super) kind: Presentation,
+    pub(super) kind: ObjectPageKind,
     pub(super) overview: Arc<ObjectOverview>,
     pub(super) pager: Pager,
     pub(super) indicators: Vec<IndicatorRow>,
@@ -77,7 +77,7 @@ impl Memo for ObjectOverview {
     }
 }
 
-impl Presentation {
+impl ObjectPageKind {
     /// Returns the kind and display name for a media type.
     pub(super) fn of(media_type: &str) -> (Self, &'static str) {
         match media_type {
@@ -108,10 +108,11 @@ impl Presentation {
 }
 
 impl ObjectOverview {
-    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: Presentation) -> Self {
+    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: ObjectPageKind) -> Self {
         let schema = units::schema(context, shown);
         let view = shown.view();
-        let document = (kind == Presentation::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
+        let document =
+            (kind == ObjectPageKind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
         Self {
             outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.lists(unit)),
@@ -137,21 +138,21 @@ impl PagedObjectContent {
         request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let (kind, _) = Presentation::of(&shown.view().share().media_type);
+        let (kind, _) = ObjectPageKind::of(&shown.view().share().media_type);
         let all = shown.view().units();
         let overview = reader.memoise(shown.grant(), || ObjectOverview::new(context, shown, kind));
-        let is_unreadable = kind == Presentation::Advisory && overview.advisory.is_none();
-        let kind = if request.as_parts || is_unreadable { Presentation::Other } else { kind };
+        let is_unreadable = kind == ObjectPageKind::Advisory && overview.advisory.is_none();
+        let kind = if request.as_parts || is_unreadable { ObjectPageKind::Other } else { kind };
         let vulnerabilities = overview.advisory.as_ref().map(|it| it.vulnerabilities.as_slice()).unwrap_or_default();
         let listed = &overview.outline.listed;
         let paged = |total, per_page| Pager::of(&request.fields, total, per_page, request.opens_red);
         let pager = match kind {
-            Presentation::Report | Presentation::Events | Presentation::File => {
+            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {
                 paged(listed.len(), INDICATORS_PER_PAGE)
             }
-            Presentation::Advisory => paged(vulnerabilities.len(), VULNERABILITIES_PER_PAGE),
-            Presentation::Rules => paged(listed.len(), RULES_PER_PAGE),
-            Presentation::Other => Pager::new(&request.fields, all.len(), request.opens_red),
+            ObjectPageKind::Advisory => paged(vulnerabilities.len(), VULNERABILITIES_PER_PAGE),
+            ObjectPageKind::Rules => paged(listed.len(), RULES_PER_PAGE),
+            ObjectPageKind::Other => Pager::new(&request.fields, all.len(), request.opens_red),
         };
         let range = pager.range();
         let positions = listed.get(pager.range()).unwrap_or_default();
@@ -165,12 +166,12 @@ impl PagedObjectContent {
             parts: Vec::new(),
         };
         match kind {
-            Presentation::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
-            Presentation::Events => {
+            ObjectPageKind::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
+            ObjectPageKind::Events => {
                 content.indicators = rows::rows(context, reader, shown, positions)?;
                 rows::add_events(context, shown, &mut content.indicators);
             }
-            Presentation::Advisory => {
+            ObjectPageKind::Advisory => {
                 let catalogue = request.exploited.catalogue()?;
                 let now = context.hub.now();
                 let mut rated =
@@ -180,21 +181,21 @@ impl PagedObjectContent {
                 let on_page = rated.into_iter().skip(range.start).take(range.len());
                 content.vulnerabilities = on_page.map(|(it, exploitation)| (it.clone(), exploitation)).collect();
             }
-            Presentation::Rules => {
+            ObjectPageKind::Rules => {
                 content.rules = all.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
             }
-            Presentation::File => {}
-            Presentation::Other => content.parts = units::rows(context, shown, range),
+            ObjectPageKind::File => {}
+            ObjectPageKind::Other => content.parts = units::rows(context, shown, range),
         }
         Ok(content)
     }
 
     pub(super) fn is_events(&self) -> bool {
-        self.kind == Presentation::Events
+        self.kind == ObjectPageKind::Events
     }
 
     pub(super) fn is_parts(&self) -> bool {
-        self.kind == Presentation::Other
+        self.kind == ObjectPageKind::Other
     }
 }
 

@@ -21,7 +21,7 @@ use cresset_ui::text::counted;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render};
 use tokio::time::Instant;
 
-use super::content::{ObjectRequest, PagedObjectContent, Presentation};
+use super::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
 use super::download::conversions;
 use super::naming::{CLOSED, TitledObject, origin};
 use super::outline::{TopicNameList, shortened};
@@ -160,7 +160,7 @@ impl ObjectPageDetails {
         let schema = units::schema(context, shown);
         let all = shown.view().units();
         let media_type = shown.view().share().media_type.as_str();
-        let (kind, what) = Presentation::of(media_type);
+        let (kind, what) = ObjectPageKind::of(media_type);
         let content = PagedObjectContent::new(viewer, reader, shown, request)?;
         let transferred = reader.transferred(shown)?;
         Ok(Self {

@@ -66,7 +66,7 @@ struct ReceiptsPage {
 
 #[derive(Template)]
 #[template(path = "objects/withdrawn.html")]
-struct ReceivedPage {
+struct PeerWithdrawalPage {
     page: Page,
     form: FormFields,
     withdrawal: ReceivedWithdrawal,
@@ -145,7 +145,7 @@ async fn show(
         let all = readable.map_or(Ok(Vec::new()), |named| to_unblock(person.context(), reader, &named.handle))?;
         let pager = Pager::new(&form, all.len(), false);
         let values = all.get(pager.range()).unwrap_or_default().to_vec();
-        render_with(form.status(), &ReceivedPage { page, form, withdrawal, named, values, pager })
+        render_with(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
     });
     draw.await
 }

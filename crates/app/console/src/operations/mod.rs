@@ -33,7 +33,7 @@ use self::documents::PendingDocumentReader;
 use self::log::LogReader;
 use self::monitor::NodeMonitor;
 use self::planning::ConsoleReleasePlanner;
-use self::plans::PlanIndex;
+use self::plans::PendingPlanReader;
 use self::policy::PolicyReader;
 
 pub use self::documents::user_number;
@@ -79,7 +79,8 @@ impl OperatorServices {
             accounts: context.accounts.clone(),
             publisher: services.publisher.clone(),
         };
-        let plans = PlanIndex { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() };
+        let plans =
+            PendingPlanReader { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() };
         let queues = Arc::new(DecisionQueues {
             documents: documents.clone(),
             plans: plans.clone(),

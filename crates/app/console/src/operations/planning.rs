@@ -21,7 +21,7 @@ use data_encoding::BASE64;
 
 use super::documents::{PendingDocumentReader, absent, block_on, caller, user, user_name, user_number};
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
-use super::plans::PlanIndex;
+use super::plans::PendingPlanReader;
 use super::policy::outcomes;
 use super::queue::DecisionQueues;
 use super::release::{DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView};
@@ -35,7 +35,7 @@ const REASON: &str = "in the console";
 /// Manages the console's plans. A plan is visible only to its creator and to people who may see its whole document.
 pub(crate) struct ConsoleReleasePlanner {
     pub(super) documents: PendingDocumentReader,
-    pub(super) plans: PlanIndex,
+    pub(super) plans: PendingPlanReader,
     pub(super) queues: Arc<DecisionQueues>,
     pub(super) approvals: PlanApprovalService,
 }

@@ -12,13 +12,13 @@ use super::pending::{PendingPlan, PendingPlans, PlanOrigin};
 use super::waiting::{PendingKind, PendingSummary};
 
 #[derive(Clone)]
-pub(super) struct PlanIndex {
+pub(super) struct PendingPlanReader {
     pub(super) documents: PendingDocumentReader,
     pub(super) pending: Arc<PendingPlans>,
     pub(super) withdrawals: Arc<Withdrawals>,
 }
 
-impl PlanIndex {
+impl PendingPlanReader {
     /// Returns the pending plans, after dropping those that have expired or contain an object that has since been withdrawn.
     pub(super) fn current(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
         let now = self.documents.publisher.log.now();

@@ -19,14 +19,14 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::documents::{CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, absent, caller, user_name};
 use super::pending::PendingPlan;
-use super::plans::PlanIndex;
+use super::plans::PendingPlanReader;
 use super::release::ReleaseOptions;
 use super::waiting::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 
 /// The hub's decision queues. A releasable document is visible only to people who may see all of it.
 pub(crate) struct DecisionQueues {
     pub(super) documents: PendingDocumentReader,
-    pub(super) plans: PlanIndex,
+    pub(super) plans: PendingPlanReader,
     pub(super) reviews: ReviewService,
     pub(super) submissions: ContributionService,
     pub(super) holds: HeldPublishService,

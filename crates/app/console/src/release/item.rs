@@ -18,7 +18,7 @@ type PendingItemPath = Path<(String, String)>;
 
 #[derive(Template)]
 #[template(path = "release/closed.html")]
-struct ClosedPage {
+struct TlpRedPromptPage {
     page: Page,
     form: FormFields,
 }
@@ -104,7 +104,7 @@ async fn page(
         let is_author = kind == PendingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
             let page = person.page(navigation::RELEASE, summary.title);
-            return render_with(form.status(), &ClosedPage { page, form });
+            return render_with(form.status(), &TlpRedPromptPage { page, form });
         }
         if kind == PendingKind::Plan {
             let plan = operations.releases.plan(reader, id)?.ok_or_else(PageError::not_found)?;

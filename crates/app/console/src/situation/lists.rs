@@ -57,7 +57,7 @@ struct WarningsPage {
 
 #[derive(Template)]
 #[template(path = "situation/new.html")]
-struct NewPage {
+struct RecentChangesPage {
     page: Page,
     since: u64,
     /// Whether the last 24 hours were asked for.
@@ -145,7 +145,7 @@ pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewe
     let objects = lists.pop().zip(lists.pop());
     let is_first_visit = last_visit.is_none();
     let is_cut = since > wanted;
-    render(&NewPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
+    render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
 }
 
 /// Records this visit, and returns when the viewer's previous visit ended.

@@ -21,7 +21,7 @@ use self::types::{ExplainQuery, ExplainResponse};
 
 /// Explains policy decisions.
 #[derive(Clone)]
-pub struct Explainer {
+pub struct PolicyExplainer {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<PolicyService>,
@@ -29,19 +29,22 @@ pub struct Explainer {
     pub(super) uploads: UploadLimiter,
 }
 
-pub(crate) fn routes(explainer: Explainer) -> Router {
+pub(crate) fn routes(explainer: PolicyExplainer) -> Router {
     Router::new()
         .route("/v1/explain", get(explain).post(explain_document))
         .route("/v1/why-not", get(why_not).post(why_not_document))
         .with_state(explainer)
 }
 
-async fn explain(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> ApiResult<ExplainResponse> {
+async fn explain(
+    State(control): State<PolicyExplainer>,
+    Params(query): Params<ExplainQuery>,
+) -> ApiResult<ExplainResponse> {
     Ok(Json(control.explain(query, None).await?))
 }
 
 async fn explain_document(
-    State(control): State<Explainer>,
+    State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,
 ) -> ApiResult<ExplainResponse> {
@@ -49,12 +52,15 @@ async fn explain_document(
     Ok(Json(control.explain(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }
 
-async fn why_not(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> ApiResult<ExplainResponse> {
+async fn why_not(
+    State(control): State<PolicyExplainer>,
+    Params(query): Params<ExplainQuery>,
+) -> ApiResult<ExplainResponse> {
     Ok(Json(control.why_not(query, None).await?))
 }
 
 async fn why_not_document(
-    State(control): State<Explainer>,
+    State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,
 ) -> ApiResult<ExplainResponse> {

@@ -22,11 +22,11 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
-use super::Explainer;
+use super::PolicyExplainer;
 use super::types::{ExplainQuery, ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
 use crate::objects::label;
 
-impl Explainer {
+impl PolicyExplainer {
     /// Explains which units a hub received from an object, or would receive from a document.
     pub async fn explain(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
         let subject = self.subject(&query, file)?;
@@ -108,7 +108,7 @@ enum ExplainTarget {
 }
 
 struct ExplainedRecipient {
-    control: Explainer,
+    control: PolicyExplainer,
     snapshot: Arc<MembershipSnapshot>,
     hub: HubEntry,
 }
@@ -229,7 +229,7 @@ impl ExplainedRecipient {
 }
 
 /// The engine that made a decision: the current engine, or one rebuilt from the stored policy bundles.
-fn engine_of(control: &Explainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
+fn engine_of(control: &PolicyExplainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
     let in_force = control.policy.current();
     if in_force.bundles() == table.bundles {
         return Ok(in_force);

@@ -49,7 +49,7 @@ pub struct ListQuery {
 
 /// Lists objects for the operator, to whom no reading policy applies.
 #[derive(Clone)]
-pub struct ObjectList {
+pub struct ObjectListService {
     pub(super) catalog: Arc<Catalog>,
     pub(super) membership: Arc<Membership>,
 }
@@ -69,15 +69,15 @@ enum OriginFilter {
     Others,
 }
 
-pub(crate) fn routes(service: ObjectList) -> Router {
+pub(crate) fn routes(service: ObjectListService) -> Router {
     Router::new().route("/v1/objects", get(objects)).with_state(service)
 }
 
-async fn objects(State(list): State<ObjectList>, Params(query): Params<ListQuery>) -> ApiResult<ListResponse> {
+async fn objects(State(list): State<ObjectListService>, Params(query): Params<ListQuery>) -> ApiResult<ListResponse> {
     Ok(Json(list.page(query).await?))
 }
 
-impl ObjectList {
+impl ObjectListService {
     async fn page(&self, query: ListQuery) -> Result<ListResponse, ServiceError> {
         let filter = self.filter(&query)?;
         let mut after = match (&query.cursor, &query.after, query.wait_s) {

@@ -1,7 +1,7 @@
 //! The review queue.
 
 use cresset_hub::publish::response::{PublishResponse, UnitLabel};
-use cresset_hub::review::HeldSource;
+use cresset_hub::review::SourceBacklog;
 use serde::{Deserialize, Serialize};
 
 /// `GET /v1/review`: all open review cases.
@@ -139,5 +139,5 @@ pub struct AnsweredCase {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldContentResponse {
     /// By organisation, the one with most units first.
-    pub sources: Vec<HeldSource>,
+    pub sources: Vec<SourceBacklog>,
 }

@@ -40,7 +40,7 @@ use cresset_provenance::queues::Queue;
 use tokio::sync::watch;
 
 use self::types::{CappedCount, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, StatusResponse};
-use self::watches::{GrowthWatch, TransferWatch};
+use self::watches::{BlockListMonitor, TransferMonitor};
 use crate::contacts::ContactService;
 use crate::disk::{StoreMaintenance, missing_attachments};
 use crate::limits::COUNTED_MAX;
@@ -66,8 +66,8 @@ pub struct StatusService {
     pub(super) sign_us: Arc<AtomicU64>,
     pub timestamps: Arc<targets::TimestampStatus>,
     pub targets: Arc<targets::ConnectorRegistry>,
-    pub block_lists: Arc<GrowthWatch>,
-    pub transfers: Arc<TransferWatch>,
+    pub block_lists: Arc<BlockListMonitor>,
+    pub transfers: Arc<TransferMonitor>,
     pub(super) started: UnixSeconds,
     pub(super) disk: StoreMaintenance,
     pub(super) reviews: ReviewService,

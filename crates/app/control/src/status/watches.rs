@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 
 /// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
 #[derive(Default)]
-pub struct GrowthWatch(Mutex<Weak<BlockLists>>);
+pub struct BlockListMonitor(Mutex<Weak<BlockLists>>);
 
-impl GrowthWatch {
+impl BlockListMonitor {
     pub fn register(&self, lists: &Arc<BlockLists>) {
         *self.0.lock() = Arc::downgrade(lists);
     }
@@ -27,9 +27,9 @@ impl GrowthWatch {
 
 /// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
 #[derive(Default)]
-pub struct TransferWatch(Mutex<Weak<TransferService>>);
+pub struct TransferMonitor(Mutex<Weak<TransferService>>);
 
-impl TransferWatch {
+impl TransferMonitor {
     /// Reports on these transfers for as long as they live.
     pub fn register(&self, transfers: &Arc<TransferService>) {
         *self.0.lock() = Arc::downgrade(transfers);

@@ -57,14 +57,14 @@ impl SourceDecisions {
     }
 }
 
-pub(super) struct DecisionStore {
+pub(super) struct GrowthDecisionStore {
     values: KeyValueStore,
     /// The last value that was read, as stored and parsed.
     cached: Mutex<(Vec<u8>, Arc<GrowthDecisions>)>,
     writing: Mutex<()>,
 }
 
-impl DecisionStore {
+impl GrowthDecisionStore {
     pub(super) fn new(values: KeyValueStore) -> Self {
         Self { values, cached: Mutex::default(), writing: Mutex::default() }
     }

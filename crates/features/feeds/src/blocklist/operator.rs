@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::growth::{self, GROWTH_WINDOW_S};
-use super::pap::PapProbe;
+use super::pap::PapExclusionCheck;
 use super::part::{BlockListObject, ListingStatus};
 use super::service::BlockLists;
 use super::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
@@ -63,8 +63,11 @@ impl BlockLists {
         let request = Arc::new(());
         let guard = self.context.publisher.benign.guard();
         let reader = self.own_reader(Arc::downgrade(&request));
-        let probe =
-            PapProbe { formats: self.context.access.formats(), guard: &guard, wants: |_: BlockListForm, _: Tlp| true };
+        let probe = PapExclusionCheck {
+            formats: self.context.access.formats(),
+            guard: &guard,
+            wants: |_: BlockListForm, _: Tlp| true,
+        };
         let mut is_withheld = false;
         for listed in reader.without_pap().newest(PAP_SAMPLE)? {
             if probe.has_values(&reader, &listed.handle)? {

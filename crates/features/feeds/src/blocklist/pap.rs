@@ -20,14 +20,14 @@ impl Memo for BlockableValueTypes {
     }
 }
 
-pub(super) struct PapProbe<'a, F> {
+pub(super) struct PapExclusionCheck<'a, F> {
     pub(super) formats: &'a Formats,
     pub(super) guard: &'a Guard,
     /// Whether the list would include a value of this type and label.
     pub(super) wants: F,
 }
 
-impl<F: Fn(BlockListForm, Tlp) -> bool> PapProbe<'_, F> {
+impl<F: Fn(BlockListForm, Tlp) -> bool> PapExclusionCheck<'_, F> {
     /// Whether the object has matching values that the reader may read, but PAP excludes all of them.
     pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let lenient = reader.without_pap();

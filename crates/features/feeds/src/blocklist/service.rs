@@ -13,9 +13,9 @@ use cresset_protocol::object::marking::Tlp;
 use parking_lot::Mutex;
 
 use super::cache::{BlockListCache, ListKey, ViewCacheKey};
-use super::decisions::DecisionStore;
+use super::decisions::GrowthDecisionStore;
 use super::list::{BlockListFilter, MergedBlockList};
-use super::pap::PapProbe;
+use super::pap::PapExclusionCheck;
 use super::status::SourceStatus;
 use super::table::ValueTableRegistry;
 use super::view::{BlockListView, VALUES_MAX, ViewRefreshInputs};
@@ -24,7 +24,7 @@ use super::view::{BlockListView, VALUES_MAX, ViewRefreshInputs};
 pub struct BlockLists {
     pub(super) context: GatewayContext,
     pub(super) cache: BlockListCache,
-    pub(super) decisions: DecisionStore,
+    pub(super) decisions: GrowthDecisionStore,
     /// The view for the hub's own organisation, on which operators base their decisions.
     pub(super) own_view: Mutex<BlockListView>,
     /// The sources that had waiting values when `own_view` was last refreshed.
@@ -37,7 +37,7 @@ impl BlockLists {
         Self {
             context: context.clone(),
             cache: BlockListCache::default(),
-            decisions: DecisionStore::new(context.storage.key_values(Dataset::BlockListDecisions)),
+            decisions: GrowthDecisionStore::new(context.storage.key_values(Dataset::BlockListDecisions)),
             own_view: Mutex::default(),
             waiting: Mutex::default(),
             tables: ValueTableRegistry::default(),
@@ -88,7 +88,7 @@ impl BlockLists {
             tlp <= filter.tlp && filter.has_kind(form.kind()) && form.variant(filter.syntax).is_some()
         };
         let guard = self.context.publisher.benign.guard();
-        let probe = PapProbe { formats: self.context.access.formats(), guard: &guard, wants };
+        let probe = PapExclusionCheck { formats: self.context.access.formats(), guard: &guard, wants };
         for handle in reader.scan(&Query { stored: since(filter, self.now())..=u64::MAX, ..Query::default() }) {
             if probe.is_withheld(reader, &handle?)? {
                 return Ok(true);

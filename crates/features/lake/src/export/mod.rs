@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::manifest::{EMPTY, MANIFEST, Manifest, ManifestPart};
 use self::plan::{LakePart, PART_WEIGHT};
-use self::render::{RenderScope, Renderer};
+use self::render::{ParquetRenderer, RenderScope};
 use self::scan::{FeedScanner, short_hash};
 use self::state::LakeState;
 pub use self::state::LakeSummary;
@@ -51,7 +51,7 @@ pub(crate) enum ExportTrigger<'a> {
 }
 
 /// Writes the tables of one account. Every call blocks.
-pub(crate) struct Exporter<'a> {
+pub(crate) struct LakeExporter<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) logs: ReadOnlyLogs<'a>,
     pub(crate) target: &'a dyn LakeTarget,
@@ -67,14 +67,14 @@ pub(crate) struct Exporter<'a> {
 pub(crate) struct ExportCache(Option<(LakeState, ReadCheckpoint)>);
 
 /// A single update run. It is aborted if the policy changes.
-struct UpdateRun<'a> {
-    exporter: &'a Exporter<'a>,
+struct LakeUpdateRun<'a> {
+    exporter: &'a LakeExporter<'a>,
     account: &'a Account,
     scanner: FeedScanner<'a>,
     checkpoint: &'a ReadCheckpoint,
 }
 
-impl Exporter<'_> {
+impl LakeExporter<'_> {
     /// Exports the changes up to `head`, which must have been read before this call.
     pub(crate) fn update(&self, memory: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         let access = &self.context.access;
@@ -101,7 +101,7 @@ impl Exporter<'_> {
         };
         (state.stored, state.files_written) = (stored, 0);
         let scanner = FeedScanner { context: self.context, reader: &reader };
-        UpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint }
+        LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint }
             .run(&mut state, changed, head)?;
         let summary = state.summary();
         memory.0 = Some((state, checkpoint));
@@ -168,7 +168,7 @@ impl Exporter<'_> {
     }
 }
 
-impl UpdateRun<'_> {
+impl LakeUpdateRun<'_> {
     /// `changed` is `None` if any object may have changed.
     fn run(&self, state: &mut LakeState, changed: Option<BTreeSet<ObjectUuid>>, head: Cursor) -> Result<(), LakeError> {
         let target = self.exporter.target;
@@ -203,7 +203,7 @@ impl UpdateRun<'_> {
     }
 
     fn write(&self, state: &mut LakeState) -> Result<(), LakeError> {
-        let Exporter { context, logs, target, stop, .. } = *self.exporter;
+        let LakeExporter { context, logs, target, stop, .. } = *self.exporter;
         let mut pending = Vec::new();
         for (position, part) in state.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_current()) {
             part.written.objects = part.written.objects.filter(|written| *written == part.objects);
@@ -218,7 +218,7 @@ impl UpdateRun<'_> {
             // The read permit, which limits concurrent reads, is released before writing, because the target may be slow.
             let permit = self.permit()?;
             let members = self.scanner.scan(after, until, u64::MAX)?.members;
-            let rendered = Renderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
+            let rendered = ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
             drop((permit, members));
             state.replace(target, position, scope, rendered)?;
             if saved.elapsed() >= SAVE_INTERVAL {
@@ -231,7 +231,7 @@ impl UpdateRun<'_> {
 
     /// Waits for a permit to read one part. Fails if the update was cancelled, or if the policy or account changed.
     fn permit(&self) -> Result<OwnedSemaphorePermit, LakeError> {
-        let Exporter { context, stop, .. } = *self.exporter;
+        let LakeExporter { context, stop, .. } = *self.exporter;
         let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit()));
         let permit = permit.and_then(Result::ok).ok_or(LakeError::Interrupted)?;
         let account = context.accounts.snapshot().get(&self.account.id).filter(|it| it.is_enabled()).cloned();

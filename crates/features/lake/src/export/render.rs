@@ -28,7 +28,7 @@ pub(super) struct RenderedPart {
     pub(super) sightings: u64,
 }
 
-pub(super) struct Renderer<'a> {
+pub(super) struct ParquetRenderer<'a> {
     pub(super) scanner: &'a FeedScanner<'a>,
     /// Used only to read log leaves, which contain no object content.
     pub(super) logs: ReadOnlyLogs<'a>,
@@ -36,7 +36,7 @@ pub(super) struct Renderer<'a> {
     pub(super) stop: &'a CancellationToken,
 }
 
-impl Renderer<'_> {
+impl ParquetRenderer<'_> {
     /// Decrypting and verifying is most of the work, so the objects are spread over threads.
     pub(super) fn render(&self, members: &[LakeObject]) -> Result<RenderedPart, LakeError> {
         let files = PartFiles::default();

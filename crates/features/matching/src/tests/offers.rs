@@ -4,7 +4,7 @@ use cresset_alerts::{MessageForm, MessageKind};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 
 use super::*;
-use crate::oprf::Key;
+use crate::oprf::OprfKey;
 use crate::records::DAY_S;
 
 /// Advances the clock, runs offer maintenance and returns the offer's UUID.
@@ -72,7 +72,7 @@ async fn beyond_the_limit_the_newest_values_are_taken() {
     net.gateway.hub.pass(1);
     net.hold(&["new.example"]).await;
     let reader = net.at.offer_reader(None).unwrap();
-    let key = Key::of_seed(&[1; 32]);
+    let key = OprfKey::of_seed(&[1; 32]);
     let sources = net.at.sources(&reader, &mut net.at.offering.lock()).unwrap();
     let tagged = net.at.tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
     assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::tag(&key, "domain:example.new")], true));

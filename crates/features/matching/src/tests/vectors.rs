@@ -3,7 +3,7 @@
 use data_encoding::HEXLOWER;
 use serde_json::Value;
 
-use crate::oprf::{Blind, Input, Key, is_valid};
+use crate::oprf::{Blind, Input, OprfKey, is_valid};
 use crate::values::{self, ValueError, check_values, read_values};
 
 fn bytes(hex: &Value) -> Vec<u8> {
@@ -14,10 +14,10 @@ fn array<const N: usize>(hex: &Value) -> [u8; N] {
     bytes(hex).try_into().unwrap()
 }
 
-fn vectors() -> (Value, Key, Blind) {
+fn vectors() -> (Value, OprfKey, Blind) {
     let path = cresset_test_support::repository().join("protocol-spec/vectors/matching.json");
     let all: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    let key = Key::derive(&array(&all["seed"]), Input::new(&bytes(&all["key_info"])).unwrap());
+    let key = OprfKey::derive(&array(&all["seed"]), Input::new(&bytes(&all["key_info"])).unwrap());
     let blind = Blind::from_bytes(array(&all["blind"])).unwrap();
     (all, key, blind)
 }

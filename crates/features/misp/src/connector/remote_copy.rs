@@ -152,17 +152,17 @@ pub(super) fn hash_fields(element: &serde_json::Map<String, Value>) -> u64 {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RawRemoteElement {
-    uuid: Scalar,
-    timestamp: Scalar,
-    deleted: Scalar,
-    r#type: Scalar,
-    value: Scalar,
-    comment: Scalar,
-    info: Scalar,
-    name: Scalar,
-    content: Scalar,
-    first_seen: Scalar,
-    last_seen: Scalar,
+    uuid: LenientJsonScalar,
+    timestamp: LenientJsonScalar,
+    deleted: LenientJsonScalar,
+    r#type: LenientJsonScalar,
+    value: LenientJsonScalar,
+    comment: LenientJsonScalar,
+    info: LenientJsonScalar,
+    name: LenientJsonScalar,
+    content: LenientJsonScalar,
+    first_seen: LenientJsonScalar,
+    last_seen: LenientJsonScalar,
     #[serde(rename = "Tag", deserialize_with = "list")]
     tags: Vec<Tag>,
     #[serde(rename = "Attribute", deserialize_with = "list")]
@@ -186,8 +186,8 @@ struct RawRemoteElement {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Proposal {
-    id: Scalar,
-    deleted: Scalar,
+    id: LenientJsonScalar,
+    deleted: LenientJsonScalar,
 }
 
 /// Deserialises a list, accepting `null` as empty because some tools write that.
@@ -200,8 +200,8 @@ fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCo
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Reference {
-        uuid: Scalar,
-        deleted: Scalar,
+        uuid: LenientJsonScalar,
+        deleted: LenientJsonScalar,
     }
     let remote = |Reference { uuid, deleted }| {
         RemoteCopy::from(RawRemoteElement { uuid, deleted, ..RawRemoteElement::default() })
@@ -212,9 +212,9 @@ fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCo
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Tag {
-    name: Scalar,
-    local: Scalar,
-    deleted: Scalar,
+    name: LenientJsonScalar,
+    local: LenientJsonScalar,
+    deleted: LenientJsonScalar,
 }
 
 impl From<RawRemoteElement> for RemoteCopy {
@@ -261,47 +261,47 @@ impl From<RawRemoteElement> for RemoteCopy {
 
 /// A string, number or boolean: MISP's versions differ in which they write.
 #[derive(Debug, Default)]
-struct Scalar(String);
+struct LenientJsonScalar(String);
 
-impl Scalar {
+impl LenientJsonScalar {
     fn is_true(&self) -> bool {
         ["1", "true"].contains(&self.0.as_str())
     }
 }
 
-impl<'de> Deserialize<'de> for Scalar {
+impl<'de> Deserialize<'de> for LenientJsonScalar {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct ScalarVisitor;
 
         impl Visitor<'_> for ScalarVisitor {
-            type Value = Scalar;
+            type Value = LenientJsonScalar;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a string, number or boolean")
             }
 
-            fn visit_str<E: Error>(self, text: &str) -> Result<Scalar, E> {
-                Ok(Scalar(text.to_owned()))
+            fn visit_str<E: Error>(self, text: &str) -> Result<LenientJsonScalar, E> {
+                Ok(LenientJsonScalar(text.to_owned()))
             }
 
-            fn visit_u64<E: Error>(self, number: u64) -> Result<Scalar, E> {
-                Ok(Scalar(number.to_string()))
+            fn visit_u64<E: Error>(self, number: u64) -> Result<LenientJsonScalar, E> {
+                Ok(LenientJsonScalar(number.to_string()))
             }
 
-            fn visit_i64<E: Error>(self, number: i64) -> Result<Scalar, E> {
-                Ok(Scalar(number.to_string()))
+            fn visit_i64<E: Error>(self, number: i64) -> Result<LenientJsonScalar, E> {
+                Ok(LenientJsonScalar(number.to_string()))
             }
 
-            fn visit_f64<E: Error>(self, number: f64) -> Result<Scalar, E> {
-                Ok(Scalar(number.to_string()))
+            fn visit_f64<E: Error>(self, number: f64) -> Result<LenientJsonScalar, E> {
+                Ok(LenientJsonScalar(number.to_string()))
             }
 
-            fn visit_bool<E: Error>(self, flag: bool) -> Result<Scalar, E> {
-                Ok(Scalar(flag.to_string()))
+            fn visit_bool<E: Error>(self, flag: bool) -> Result<LenientJsonScalar, E> {
+                Ok(LenientJsonScalar(flag.to_string()))
             }
 
-            fn visit_unit<E: Error>(self) -> Result<Scalar, E> {
-                Ok(Scalar::default())
+            fn visit_unit<E: Error>(self) -> Result<LenientJsonScalar, E> {
+                Ok(LenientJsonScalar::default())
             }
         }
 

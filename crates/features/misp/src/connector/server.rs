@@ -153,14 +153,14 @@ impl MispServerClient {
     /// advances its timestamp.
     pub(super) async fn is_unpublished(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool> {
         #[derive(Deserialize)]
-        struct State<'a> {
+        struct RemotePublishState<'a> {
             #[serde(borrow, default)]
             published: Option<&'a RawValue>,
             #[serde(borrow, default)]
             timestamp: Option<&'a RawValue>,
         }
         let Some(body) = self.event(uuid).await? else { return Ok(false) };
-        Ok(serde_json::from_slice::<EventWrapper<State<'_>>>(&body).is_ok_and(|EventWrapper { event }| {
+        Ok(serde_json::from_slice::<EventWrapper<RemotePublishState<'_>>>(&body).is_ok_and(|EventWrapper { event }| {
             let is_unpublished = event.published.is_some_and(|flag| flag.get() == "false");
             (is_unpublished || number(event.published) == Some(0)) && number(event.timestamp) == Some(saved)
         }))

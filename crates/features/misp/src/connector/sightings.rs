@@ -152,15 +152,15 @@ fn read(
     #[derive(Deserialize)]
     struct Response<'a> {
         #[serde(borrow)]
-        response: Vec<Line<'a>>,
+        response: Vec<WrappedSighting<'a>>,
     }
     #[derive(Deserialize)]
-    struct Line<'a> {
+    struct WrappedSighting<'a> {
         #[serde(borrow, rename = "Sighting")]
         sighting: &'a RawValue,
     }
     #[derive(Deserialize)]
-    struct Reported {
+    struct SightingReporterField {
         #[serde(default, rename = "Organisation")]
         organisation: Option<Reporter>,
     }
@@ -170,8 +170,8 @@ fn read(
     }
     let unreadable = |_| ConnectorError::Unreadable("sightings/restSearch");
     let response: Response<'_> = serde_json::from_slice(response).map_err(unreadable)?;
-    let is_local = |line: &&Line<'_>| {
-        let reported: Option<Reported> = serde_json::from_str(line.sighting.get()).ok();
+    let is_local = |line: &&WrappedSighting<'_>| {
+        let reported: Option<SightingReporterField> = serde_json::from_str(line.sighting.get()).ok();
         let reporter = reported.and_then(|reported| reported.organisation?.uuid);
         reporter.is_none_or(|uuid| ObjectUuid::parse_hyphenated(&uuid).is_ok_and(|uuid| local_creators.contains(&uuid)))
     };

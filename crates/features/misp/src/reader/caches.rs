@@ -29,13 +29,13 @@ impl Default for EtagCache {
     }
 }
 
-/// Maximum UUIDs in the [`RetiredCache`] across all accounts.
+/// Maximum UUIDs in the [`HiddenAfterPullCache`] across all accounts.
 const CACHED_MAX: u64 = 200_000;
 
 /// For each account that pulls, the events that it has fetched and may no longer see.
-pub(super) struct RetiredCache(pub(super) moka::sync::Cache<AccountId, (ReadCheckpoint, BTreeSet<ObjectUuid>)>);
+pub(super) struct HiddenAfterPullCache(pub(super) moka::sync::Cache<AccountId, (ReadCheckpoint, BTreeSet<ObjectUuid>)>);
 
-impl Default for RetiredCache {
+impl Default for HiddenAfterPullCache {
     fn default() -> Self {
         let weigh = |_: &_, (_, events): &(_, BTreeSet<_>)| u32::try_from(events.len() + 1).unwrap_or(u32::MAX);
         Self(moka::sync::Cache::builder().max_capacity(CACHED_MAX).weigher(weigh).build())

@@ -17,7 +17,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::caches::{EtagCache, OutlineStore, RetiredCache};
+use super::caches::{EtagCache, HiddenAfterPullCache, OutlineStore};
 use crate::contributions::Contributions;
 use crate::ids::NumericIds;
 use crate::local_tags::{LocalTags, OrganisationTags};
@@ -42,7 +42,7 @@ pub struct MispEventService {
     pub(crate) pull_formats: parking_lot::RwLock<Arc<[EventFormat]>>,
     pub(super) outlines: OutlineStore,
     pub(crate) withdrawals: Arc<Withdrawals>,
-    pub(super) retired: RetiredCache,
+    pub(super) retired: HiddenAfterPullCache,
     pub(super) etags: EtagCache,
 }
 
@@ -81,7 +81,7 @@ impl MispEventService {
             pull_formats: parking_lot::RwLock::default(),
             outlines: OutlineStore::new(storage.key_values(Dataset::MispOutlines)),
             withdrawals,
-            retired: RetiredCache::default(),
+            retired: HiddenAfterPullCache::default(),
             etags: EtagCache::default(),
         }
     }

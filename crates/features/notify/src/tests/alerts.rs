@@ -127,7 +127,7 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
     assert!(text(&full).contains("Outage in three countries") && !empty.to_string().contains("Outage"));
     eventually(|| running.notifier.targets().iter().all(|target| target.backlog == 0).then_some(())).await;
 
-    let factory = crate::sources::SourcesFactory {
+    let factory = crate::sources::ChannelSourcesFactory {
         context: hub.context.clone(),
         alerts: running.alerts.clone(),
         conditions: running.conditions.clone(),

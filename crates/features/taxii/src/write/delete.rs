@@ -185,7 +185,7 @@ impl TaxiiWriter {
         withdrawn: &[ObjectUuid],
     ) -> Result<Option<DraftBundle>> {
         #[derive(serde::Deserialize)]
-        struct Name {
+        struct StixIdAndVersion {
             id: String,
             modified: Option<String>,
             created: Option<String>,
@@ -194,7 +194,7 @@ impl TaxiiWriter {
         let view = self.whole(own)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
         let is_removed = |json: &str| {
-            let name = serde_json::from_str::<Name>(json);
+            let name = serde_json::from_str::<StixIdAndVersion>(json);
             name.is_ok_and(|name| removed.contains(&(&name.id, name.modified.as_deref().or(name.created.as_deref()))))
         };
         let objects = Envelope::parse(&native)?.objects.into_iter().map(|object| object.get());

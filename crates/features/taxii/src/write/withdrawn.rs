@@ -53,10 +53,10 @@ impl TaxiiWriter {
 
 fn fingerprint(json: &str) -> StixVersionHash {
     #[derive(Default, serde::Deserialize)]
-    struct Name {
+    struct StixIdAndModified {
         id: String,
         modified: Option<String>,
     }
-    let Name { id, modified } = serde_json::from_str(json).unwrap_or_default();
+    let StixIdAndModified { id, modified } = serde_json::from_str(json).unwrap_or_default();
     Uuid::new_v5(&Uuid::NAMESPACE_URL, (id + &modified.unwrap_or_default()).as_bytes()).into_bytes()
 }

@@ -67,20 +67,20 @@ pub(super) struct ExportState {
     pub(super) totals: ExportTotals,
     /// The period whose files a restore has left unrecorded; `None` unless the hub was restored.
     #[n(12)]
-    pub(super) lost: Option<LostPeriod>,
+    pub(super) lost: Option<UnrecordedPeriod>,
 }
 
 /// A period in which files may have been written that the restored ledger has no record of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct LostPeriod {
+pub(super) struct UnrecordedPeriod {
     #[n(0)]
     pub(super) from: UnixSeconds,
     #[n(1)]
     pub(super) until: UnixSeconds,
 }
 
-impl LostPeriod {
+impl UnrecordedPeriod {
     /// The latest possible publication time, by the origin's clock, of an object in the unrecorded files.
     pub(super) fn published_until(self) -> UnixSeconds {
         UnixSeconds(self.until.0.saturating_add(CLOCK_SKEW_SECONDS_MAX))

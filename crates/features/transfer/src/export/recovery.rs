@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 
 use super::directory::ExportDirectory;
 use super::entry::SentWithdrawal;
-use super::ledger::{ExportLedger, LostPeriod};
+use super::ledger::{ExportLedger, UnrecordedPeriod};
 
 const PAGE: usize = 4_096;
 
@@ -48,7 +48,7 @@ pub(super) fn advance(
         if state.accounted < state.number {
             state.resend(state.accounted + 1);
             let from = state.lost.map(|lost| lost.from).or(state.written.map(|(_, time)| time));
-            state.lost = Some(LostPeriod { from: from.unwrap_or_default(), until: local.now() });
+            state.lost = Some(UnrecordedPeriod { from: from.unwrap_or_default(), until: local.now() });
         }
         directory.discard(state.accounted);
         state.accounted = state.number;

@@ -70,12 +70,12 @@ pub struct Node {
     /// Whether it is a sector, a country or a region.
     is_category: bool,
     has_colour: bool,
-    detection: Option<Detection>,
+    detection: Option<DetectionFields>,
 }
 
 /// The properties that determine what an indicator detects.
 #[derive(Clone, Copy)]
-struct Detection {
+struct DetectionFields {
     pattern: u64,
     is_revoked: bool,
     valid_until: Timestamp,
@@ -138,7 +138,7 @@ impl Node {
             self.victim = property(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
             self.governs.extend(self.victim);
         }
-        self.detection = property(unit, "pattern").map(|pattern| Detection {
+        self.detection = property(unit, "pattern").map(|pattern| DetectionFields {
             pattern: HASHER.hash_one(pattern),
             is_revoked: field(unit, "revoked").is_some_and(|field| field.value == "true"),
             valid_until: time("valid_until").unwrap_or(Timestamp::MAX),
@@ -241,7 +241,7 @@ impl Node {
 
     /// Whether this is a later version that revokes `earlier`, changes its pattern or shortens its validity.
     pub(super) fn corrects(&self, earlier: &Self) -> bool {
-        let differs = |(new, old): (Detection, Detection)| {
+        let differs = |(new, old): (DetectionFields, DetectionFields)| {
             !old.is_revoked && (new.is_revoked || new.pattern != old.pattern || new.valid_until < old.valid_until)
         };
         self.modified > earlier.modified && self.detection.zip(earlier.detection).is_some_and(differs)

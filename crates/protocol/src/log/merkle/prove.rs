@@ -120,7 +120,7 @@ pub fn prove_subtree_consistency(
     if start == end {
         return Ok(Vec::new());
     }
-    descend(nodes, subtree, size.0, SeedPlace::Omitted)
+    descend(nodes, subtree, size.0, StartHashPlace::Omitted)
 }
 
 /// A consistency proof that includes its starting hash, so that the verifier can recompute the old root instead of supplying it.
@@ -135,7 +135,7 @@ pub fn prove_explicit_consistency(
     if old_size.0 == 0 || old_size > new_size || new_size.0 > TREE_SIZE_MAX {
         return Err(MerkleError::SizeOrder { from: old_size.0, to: new_size.0 }.into());
     }
-    descend(nodes, 0..old_size.0, new_size.0, SeedPlace::InProof)
+    descend(nodes, 0..old_size.0, new_size.0, StartHashPlace::InProof)
 }
 
 /// The one or two subtrees that cover `[start, end)` with fewest surplus leaves on the left; the second may be empty.
@@ -155,7 +155,7 @@ pub fn covering_subtrees(start: u64, end: u64) -> (std::ops::Range<u64>, std::op
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SeedPlace {
+enum StartHashPlace {
     Omitted,
     InProof,
 }
@@ -164,7 +164,7 @@ fn descend(
     nodes: &dyn NodeSource,
     subtree: std::ops::Range<u64>,
     size: u64,
-    seed: SeedPlace,
+    seed: StartHashPlace,
 ) -> Result<Vec<NodeHash>, ProveError> {
     // (low, high) is the node under consideration; the subtree lies inside it all the way down.
     let mut low = 0;
@@ -180,14 +180,14 @@ fn descend(
             high = middle;
         } else {
             if start < middle {
-                seed = SeedPlace::InProof;
+                seed = StartHashPlace::InProof;
                 start = middle;
             }
             from_root.push(range_hash(nodes, low, middle)?);
             low = middle;
         }
     }
-    if seed == SeedPlace::InProof {
+    if seed == StartHashPlace::InProof {
         from_root.push(range_hash(nodes, low, high)?);
     }
     from_root.reverse();

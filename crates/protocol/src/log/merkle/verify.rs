@@ -113,7 +113,7 @@ pub fn verify_subtree_consistency(
             _ => Err(MerkleError::ProofLength),
         };
     }
-    let (old, new) = climb_both(start, end, size, Seed::Known(*subtree_hash), proof)?;
+    let (old, new) = climb_both(start, end, size, ProofStartHash::Known(*subtree_hash), proof)?;
     ensure(old == *subtree_hash, MerkleError::OldRoot)?;
     if new == *root { Ok(()) } else { Err(MerkleError::Root) }
 }
@@ -131,7 +131,7 @@ pub fn explicit_consistency_roots(
 ) -> Result<(NodeHash, NodeHash), MerkleError> {
     ensure(new_size.0 <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(new_size.0))?;
     ensure(old_size.0 != 0 && old_size <= new_size, MerkleError::SizeOrder { from: old_size.0, to: new_size.0 })?;
-    climb_both(0, old_size.0, new_size.0, Seed::InProof, transcript)
+    climb_both(0, old_size.0, new_size.0, ProofStartHash::InProof, transcript)
 }
 
 /// From a leaf to the root of a tree of `size`; the last hash of a proof is the sibling nearest to the root.
@@ -150,7 +150,7 @@ fn climb(leaf: &NodeHash, index: u64, size: u64, proof: &[NodeHash]) -> Result<N
 
 /// Where the hash of the deepest common node comes from.
 #[derive(Clone, Copy)]
-enum Seed {
+enum ProofStartHash {
     /// The subtree's own hash, which the proof omits.
     Known(NodeHash),
     /// The first hash of the proof.
@@ -162,13 +162,13 @@ fn climb_both(
     start: u64,
     end: u64,
     size: u64,
-    seed: Seed,
+    seed: ProofStartHash,
     proof: &[NodeHash],
 ) -> Result<(NodeHash, NodeHash), MerkleError> {
     if start == 0 && end == size {
         return match (seed, proof) {
-            (Seed::Known(hash), []) => Ok((hash, hash)),
-            (Seed::InProof, [hash]) => Ok((*hash, *hash)),
+            (ProofStartHash::Known(hash), []) => Ok((hash, hash)),
+            (ProofStartHash::InProof, [hash]) => Ok((*hash, *hash)),
             _ => Err(MerkleError::ProofLength),
         };
     }
@@ -182,7 +182,7 @@ fn climb_both(
         Ok((old, node_hash(sibling, &new)))
     } else {
         // The subtree contains the whole left child, so it starts at 0 and its own hash is not a node of the tree.
-        let (old, new) = climb_both(0, end - left, size - left, Seed::InProof, rest)?;
+        let (old, new) = climb_both(0, end - left, size - left, ProofStartHash::InProof, rest)?;
         Ok((node_hash(sibling, &old), node_hash(sibling, &new)))
     }
 }

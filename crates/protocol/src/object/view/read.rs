@@ -14,7 +14,7 @@ use crate::object::coarser::{self, ValueNeeded};
 use crate::object::layout::{ObjectError, PathSizeBudget, SYSTEM_LEAVES, check_distinct_paths};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
-use crate::object::subtrees::{Node, Subtrees};
+use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::tree_leaf::{LeafContent, LeafHasher, parent};
 use crate::object::units::Units;
 
@@ -134,7 +134,12 @@ impl UnverifiedView {
     }
 
     /// Verifies the payload against `share`. `opened` counts the units with an opening; `disclosed` holds their subtree hashes.
-    fn verified(self, share: &PublishShare, opened: usize, disclosed: &[Node]) -> Result<VerifiedView, ViewError> {
+    fn verified(
+        self,
+        share: &PublishShare,
+        opened: usize,
+        disclosed: &[SubtreeNode],
+    ) -> Result<VerifiedView, ViewError> {
         let Self { markings, units, full, redacted } = self;
         // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
         if markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
@@ -251,7 +256,7 @@ impl DisclosedLeafHasher {
 /// Computes the root from the disclosed nodes. `rest(level, index)` supplies the hash of each hidden subtree, left to right.
 pub(in crate::object) fn fold(
     depth: u8,
-    disclosed: &[Node],
+    disclosed: &[SubtreeNode],
     rest: &mut dyn FnMut(u8, u64) -> Option<NodeHash>,
 ) -> Result<ObjectRoot, ViewError> {
     fold_node(depth, 0, disclosed, rest).map(|root| ObjectRoot(root.0))
@@ -260,7 +265,7 @@ pub(in crate::object) fn fold(
 fn fold_node(
     level: u8,
     index: u64,
-    inside: &[Node],
+    inside: &[SubtreeNode],
     rest: &mut dyn FnMut(u8, u64) -> Option<NodeHash>,
 ) -> Result<NodeHash, ViewError> {
     match (inside, level.checked_sub(1)) {

@@ -61,7 +61,7 @@ pub struct SyncEngine {
     /// Logs with work in progress; see [`SyncEngine::busy`].
     busy: BTreeSet<LogId>,
     frozen: BTreeMap<LogId, FrozenLogState>,
-    peers: BTreeMap<HubId, Peer>,
+    peers: BTreeMap<HubId, SyncPeerState>,
     clock: SteadyClock,
 }
 
@@ -75,7 +75,7 @@ struct StepContext<'a> {
     out: Vec<SyncEngineOutput>,
 }
 
-struct Peer {
+struct SyncPeerState {
     heads_asked: UnixSeconds,
     told: IndexMap<LogId, PeerLogReport>,
 }
@@ -125,7 +125,7 @@ impl SyncEngine {
                 self.judge_all_waiting(&mut step, true);
             }
             SyncEngineInput::PeerUp(hub) => {
-                self.peers.insert(hub, Peer { heads_asked: now, told: IndexMap::default() });
+                self.peers.insert(hub, SyncPeerState { heads_asked: now, told: IndexMap::default() });
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
             SyncEngineInput::PeerDown(hub) => self.peer_down(&mut step, hub),

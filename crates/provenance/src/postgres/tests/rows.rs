@@ -91,7 +91,7 @@ fn prefetched_rows_last_until_a_commit_touches_them_or_the_set_or_lease_ends() {
     drop(set);
     assert_eq!(counts(), [None; 3]);
 
-    let Tables::Writer(writer) = &tables else { panic!("not the writer") };
+    let PgTables::Writer(writer) = &tables else { panic!("not the writer") };
     let mut writes = PostgresBatch::default();
     writes.set(family, b"a2", Some(b"in progress"));
     let _set = writer.prefetched.around_commit(writes, |_| prefetch());
