@@ -35,7 +35,7 @@ fn every_fault_is_told_with_its_place() {
         "1:1 `@id` is missing",
         "5:",
         "9:29 invalid value \"Lu\" for `principal.country`",
-        "12:1 a rule here can only",
+        "12:1 this layer may only restrict",
         "16:",
     ];
     assert_eq!(found.len(), starts.len(), "{found:#?}");

@@ -20,7 +20,7 @@ fn a_bad_setting_is_named() {
         (MAIL.replace(":587", ""), "`smtp`: invalid server `mail.example`"),
         (MAIL.replace("'duty@cert.example'", "\"a@cert.example\\r\\nBcc: b\""), "`to`: invalid address"),
         (WEBHOOK.replace("https", "http"), "`url`: use https"),
-        (WEBHOOK.replace("key_file", "#"), "`key_file`: missing; `echo whsec_$(openssl rand -base64 32)`"),
+        (WEBHOOK.replace("key_file", "#"), "`key_file`: missing; generate a signing key with `echo whsec_"),
         (with(WEBHOOK, "to = ['duty@cert.example']"), "`to`: applies to mail only"),
         (with(MAIL, &with("[[notify]]\nname = 'duty'", MAIL)), "`name`: two channels have this name"),
     ] {
