@@ -262,7 +262,7 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
     let plan = operator.submit(&unaddressed, &terms).await;
     assert!(operator.get(&plan).await.text().contains("<b>Luxembourg</b>"));
     let hold = operator.submit(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
-    assert!(operator.get(&hold).await.text().contains("unless cancelled"));
+    assert!(operator.get(&hold).await.text().contains("unless it is undone"));
     assert_eq!(operator.post(&hold, &[("action", "reject")]).await.status, StatusCode::SEE_OTHER);
     assert!(control.holds.holds().unwrap().holds.is_empty() && bench.record(1).is_none());
 
