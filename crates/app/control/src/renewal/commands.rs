@@ -83,7 +83,7 @@ fn text(answer: &KeyRenewalResponse, order: &KeyRenewalRequest, arguments: &Rene
     let wants_periods = order.keys.contains(&KeyKind::Encryption);
     let periods = if wants_periods { format!("periods {periods}") } else { "stay".to_owned() };
     table.row(["encryption keys", &periods]);
-    table.row(["TLS key", if answer.tls_key { "new; in use with its certificate" } else { "stays" }]);
+    table.row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
     let authentication = if answer.authentication_key { "new; in use as soon as it is listed" } else { "stays" };
     table.row(["authentication key", authentication]);
     if let Some(path) = arguments.recovery_out.as_ref().filter(|_| answer.supplement.is_some()) {
