@@ -28,7 +28,6 @@ pub(crate) struct Node {
     pub(crate) contributions: Arc<Contributions>,
     /// Documents that accounts have submitted in other formats.
     pub(crate) submissions: Arc<SubmissionQueue>,
-    /// The content of attachments.
     pub(crate) attachments: Arc<AttachmentService>,
     /// The plans that were made in the console.
     pub(crate) pending: Arc<PendingPlans>,

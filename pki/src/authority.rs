@@ -31,7 +31,6 @@ const ISSUING_DAYS: u64 = 5 * 365;
 const BACKDATE: u64 = 300;
 const SERIAL_BYTES: usize = 20;
 
-/// A CA key in its store.
 pub(crate) struct AuthorityKey<'a> {
     store: &'a dyn KeyStore,
     name: KeyName,

@@ -8,8 +8,7 @@ use cresset_hub::access::AccountId;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// Lifetime of a cache entry.
-const KEPT: Duration = Duration::from_secs(3_600);
+const ENTRY_LIFETIME: Duration = Duration::from_secs(3_600);
 
 pub(super) struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
 
@@ -27,7 +26,7 @@ impl<T: Send + 'static> OperatorCache<T> {
         let cache = Arc::downgrade(&self.0);
         let expiring = ticket.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(KEPT).await;
+            tokio::time::sleep(ENTRY_LIFETIME).await;
             drop(cache.upgrade().and_then(|cache| Self(cache).take(&owner, &expiring)));
         });
         ticket

@@ -92,7 +92,6 @@ pub(crate) struct PlannedObject {
 
 #[derive(Clone, Debug)]
 pub(crate) struct HubPlan {
-    /// Two-letter country code.
     pub(crate) country: String,
     pub(crate) domain: String,
     /// One decision for each group of units that have the same marking.

@@ -28,7 +28,6 @@ pub(crate) struct HealthCheck {
 }
 
 pub(crate) struct MemberHubRow {
-    /// Two-letter country code.
     pub(crate) country: String,
     pub(crate) domain: String,
     pub(crate) is_local: bool,
@@ -40,7 +39,6 @@ pub(crate) struct MemberHubRow {
     pub(crate) last_checkpoint: Option<UnixSeconds>,
     /// When the member's latest confirmation of this hub's log was received.
     pub(crate) confirmed: Option<UnixSeconds>,
-    /// The hub's duty contacts.
     pub(crate) contacts: Vec<ContactEntry>,
 }
 

@@ -23,7 +23,6 @@ pub(crate) enum PendingKind {
 impl PendingKind {
     pub(crate) const ALL: [Self; 5] = [Self::Received, Self::Review, Self::Contribution, Self::Plan, Self::Hold];
 
-    /// The URL path segment.
     pub(crate) const fn slug(self) -> &'static str {
         match self {
             Self::Received => "received",
@@ -34,7 +33,6 @@ impl PendingKind {
         }
     }
 
-    /// The display name.
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Received | Self::Review => "Review",
