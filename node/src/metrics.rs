@@ -24,7 +24,7 @@ const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 /// The page in the OpenMetrics text format.
 pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
-    register_gauges(&mut registry, figures);
+    register_plain_gauges(&mut registry, figures);
     for (name, help, value) in [
         ("objects_received", "Objects received from other hubs since the start", figures.received),
         ("store_written_rows", "Rows put into the database or deleted since the start", figures.store.rows_written),
@@ -91,8 +91,7 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     Ok(text)
 }
 
-/// The gauges without labels.
-fn register_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);

@@ -96,8 +96,7 @@ impl Advisory {
         }
     }
 
-    /// Approximate memory use.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let names =
             |products: &ProductNameList| products.names.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>();
         let one = |it: &Vulnerability| {
@@ -105,7 +104,7 @@ impl Advisory {
             let remedies: usize = it.remediations.iter().map(|one| one.details.len() + names(&one.products)).sum();
             size_of::<Vulnerability>() + it.summary.len() + statuses + remedies
         };
-        self.notes.iter().map(CollapsibleText::bytes).chain(self.vulnerabilities.iter().map(one)).sum()
+        self.notes.iter().map(CollapsibleText::memory_bytes).chain(self.vulnerabilities.iter().map(one)).sum()
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) struct ExploitationNote {
 
 impl Memo for ObjectOverview {
     fn bytes(&self) -> usize {
-        self.outline.bytes() + self.advisory.as_ref().map_or(0, Advisory::bytes)
+        self.outline.memory_bytes() + self.advisory.as_ref().map_or(0, Advisory::memory_bytes)
     }
 }
 

@@ -107,13 +107,12 @@ impl ObjectPageOutline {
         Self { descriptions: descriptions.into_values().collect(), names, listed }
     }
 
-    /// Approximate memory use.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let names = self.names.iter().flat_map(|names| names.shown.iter().chain(&names.folded));
         let names: usize = names.map(|name| size_of::<String>() + name.len()).sum();
         names
             + size_of_val(self.listed.as_slice())
-            + self.descriptions.iter().map(CollapsibleText::bytes).sum::<usize>()
+            + self.descriptions.iter().map(CollapsibleText::memory_bytes).sum::<usize>()
     }
 }
 
@@ -151,7 +150,7 @@ impl CollapsibleText {
         Self { heading, lead: lead.trim_end().to_owned(), rest: rest.trim_start().to_owned(), is_cut, tlp: None }
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.heading.len() + self.lead.len() + self.rest.len()
     }
 }
