@@ -72,7 +72,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     })?;
     let mut tale =
         PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
-    story.step("Austria's database is restored from before its national policy", || tale.restore(&story))?;
+    story
+        .step("Austria's database and journal are restored from before its national policy", || tale.restore(&story))?;
     network.stop_all()
 }
 
@@ -132,8 +133,12 @@ impl PolicyScenario<'_, '_> {
     fn restore(&mut self, story: &StepReporter) -> Result<()> {
         let database = self.topology.hubs[AUSTRIA].data().join("db");
         let yesterday = self.topology.root.join("yesterday");
+        // A current journal would bring the policy back, as the scenario `restrictions` shows.
+        let journal = self.topology.hubs[AUSTRIA].data().join("fence/journal");
+        let old_journal = self.topology.root.join("old-journal");
         self.network.stop(AUSTRIA)?;
         disk::copy(&database, &yesterday)?;
+        disk::copy(&journal, &old_journal)?;
         self.network.restart(AUSTRIA)?;
         self.network.wait_until_connected()?;
         let national = self.write("national-2.cedar", NATIONAL)?;
@@ -143,6 +148,7 @@ impl PolicyScenario<'_, '_> {
 
         self.network.kill(AUSTRIA)?;
         disk::restore(&yesterday, &database)?;
+        disk::restore(&old_journal, &journal)?;
         self.network.restart(AUSTRIA)?;
         // A publish accepted before the log is recovered is first evaluated under the old policy.
         let (early, file) = self.event()?;
@@ -151,7 +157,7 @@ impl PolicyScenario<'_, '_> {
             PublishOutcome::Acknowledged(_)
         );
         let (late, file) = self.event()?;
-        self.network.wait(AUSTRIA, "to miss its national policy", DEADLINE, |hub| {
+        self.network.wait(AUSTRIA, "a refusal for lack of the national policy", DEADLINE, |hub| {
             let outcome = hub.try_publish(&file, &["--lane", "urgent"])?;
             Ok(matches!(outcome, PublishOutcome::Refused).then_some(()))
         })?;
