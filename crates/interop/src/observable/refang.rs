@@ -175,7 +175,7 @@ pub(super) fn scheme(word: &str) -> Option<&'static str> {
 ///
 /// Zero-width joiners are kept in non-ASCII text, where they can be significant (RFC 5892 A.1 and A.2).
 pub(super) fn visible(text: &str) -> String {
-    let joins = text.chars().any(|c| !is_plain(c) && !is_unseen(c) && !is_joiner(c));
+    let joins = text.chars().any(|c| !(is_plain(c) || is_invisible(c) || c.is_control() || c.is_whitespace()));
     let seen = text.chars().filter(|c| !is_unseen(*c) && (joins || !is_joiner(*c)));
     let seen: String = seen.map(|c| if c.is_control() || c.is_whitespace() { ' ' } else { c }).collect();
     seen.trim().to_owned()
@@ -205,6 +205,12 @@ mod tests {
     use cresset_test_support::growth::assert_linear;
 
     use super::*;
+
+    #[test]
+    fn non_ascii_white_space_does_not_preserve_a_joiner() {
+        assert_eq!(visible("ev\u{200d}il.example\u{a0}"), "evil.example");
+        assert_eq!(visible("\u{200d}\u{80}"), "");
+    }
 
     #[test]
     fn defanging_is_undone_where_it_can_be_nothing_else() {
