@@ -2,6 +2,7 @@
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
+pub use self::ErasureRule as Erasable; // former name
 use crate::leaves::leaf::LeafKind;
 
 /// The kind of a log record. Codes below 32 equal the leaf kind; all other records use PRIVATE leaves.
