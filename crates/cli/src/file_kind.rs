@@ -6,6 +6,7 @@ use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody};
 use cresset_protocol::membership::associate::AssociateRequest;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::spoken::read_consortium_id;
@@ -29,6 +30,7 @@ pub enum FileKind {
     Approval,
     Suspension,
     Welcome,
+    Packet,
     ConsortiumId,
     Pdf,
     Text,
@@ -54,6 +56,7 @@ impl FileKind {
             Suspension,
             RosterSignature,
             Welcome,
+            Packet,
             ConsortiumId,
             Text,
         ]
@@ -80,6 +83,7 @@ impl FileKind {
             Self::Suspension => SignedSuspension::from_bytes(bytes)
                 .is_ok_and(|outer| decode::<SuspensionBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
             Self::Welcome => WelcomeBundle::from_bytes(bytes).is_ok(),
+            Self::Packet => Packet::has_header(bytes),
             Self::ConsortiumId => str::from_utf8(bytes).is_ok_and(|text| read_consortium_id(text).is_ok()),
             Self::Pdf => bytes.starts_with(b"%PDF-"),
             Self::Text => {
@@ -104,6 +108,7 @@ impl FileKind {
             Self::Approval => "an officer's approval or rejection",
             Self::Suspension => "a suspension",
             Self::Welcome => "a welcome file",
+            Self::Packet => "a packet",
             Self::ConsortiumId => "a consortium id",
             Self::Pdf => "a PDF document",
             Self::Text => "a text file",

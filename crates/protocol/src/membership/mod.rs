@@ -11,6 +11,7 @@ pub mod endpoint;
 pub mod enrolment;
 pub mod group;
 pub mod officer_offer;
+pub mod packet;
 mod proof;
 pub mod proven_leaf;
 pub mod renewal;
