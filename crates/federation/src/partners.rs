@@ -1,23 +1,22 @@
 //! The partners of a consortium: an extension of the roster body (18.1).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{ConsortiumId, HubId, UnixSeconds};
+use cresset_protocol::membership::extensions::PARTNERS_KEY;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody};
 use cresset_protocol::membership::syntax::is_role;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::marking::{Marking, Tlp};
-use minicbor::{Decode, Decoder, Encode, Encoder};
+use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::limits::{PARTNERS_BYTES_MAX, PARTNERS_MAX};
 
 /// The roster role of a hub that exchanges files with other consortia.
 pub const BRIDGE_ROLE: &str = "bridge";
-/// Key of the partners in the map of a roster body.
-const EXTENSION_KEY: u64 = 1000;
 
 /// The kind of link between two consortia.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -171,7 +170,7 @@ impl Partners {
     /// # Errors
     /// The extension is malformed. The roster is still valid, but has no partners.
     pub fn of(body: &[u8]) -> Result<Self, PartnersError> {
-        match entries(body)?.get(&EXTENSION_KEY) {
+        match codec::map_entries(body)?.get(&PARTNERS_KEY) {
             Some(value) => Self::checked(codec::decode(value, PARTNERS_BYTES_MAX)?),
             None => Ok(Self::default()),
         }
@@ -220,18 +219,12 @@ impl Partners {
     /// `body` is not a CBOR map.
     pub fn append_to(&self, body: &[u8]) -> Result<Vec<u8>, PartnersError> {
         let own = codec::encode(&self.0);
-        let mut entries = entries(body)?;
-        entries.remove(&EXTENSION_KEY);
+        let mut entries = codec::map_entries(body)?;
+        entries.remove(&PARTNERS_KEY);
         if !self.0.is_empty() {
-            entries.insert(EXTENSION_KEY, &own);
+            entries.insert(PARTNERS_KEY, &own);
         }
-        let mut out = Vec::with_capacity(body.len() + own.len() + 4);
-        Encoder::new(&mut out).map(entries.len() as u64).expect("writing to a Vec cannot fail");
-        for (key, value) in entries {
-            out.extend_from_slice(&codec::encode(&key));
-            out.extend_from_slice(value);
-        }
-        Ok(out)
+        Ok(codec::encode_map_entries(&entries))
     }
 
     /// The partner of this name.
@@ -267,20 +260,6 @@ impl Partners {
         }
         if partners.is_sorted_by(|a, b| a.name < b.name) { Ok(Self(partners)) } else { Err(PartnersError::Order) }
     }
-}
-
-fn entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
-    codec::check_canonical(map)?;
-    let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
-    let mut decoder = Decoder::new(map);
-    let mut entries = BTreeMap::new();
-    for _ in 0..decoder.map().map_err(shape)?.unwrap_or_default() {
-        let key = decoder.u64().map_err(shape)?;
-        let start = decoder.position();
-        decoder.skip().map_err(shape)?;
-        entries.insert(key, map.get(start..decoder.position()).unwrap_or_default());
-    }
-    Ok(entries)
 }
 
 /// An invalid partner list, or an entry that cannot be used.

@@ -8,6 +8,7 @@
 //! signature), ignored by decoding. Any other key that the type does not know is refused.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -150,6 +151,35 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
 /// The first violation of the profile, with its offset.
 pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
     CborValidator::finds_extensions(bytes).map(drop)
+}
+
+/// Splits a map into its encoded values by key, extensions included.
+///
+/// # Errors
+/// `map` is not a canonical CBOR map.
+pub fn map_entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
+    check_canonical(map)?;
+    let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
+    let mut decoder = minicbor::Decoder::new(map);
+    let mut entries = BTreeMap::new();
+    for _ in 0..decoder.map().map_err(shape)?.unwrap_or_default() {
+        let key = decoder.u64().map_err(shape)?;
+        let start = decoder.position();
+        decoder.skip().map_err(shape)?;
+        entries.insert(key, map.get(start..decoder.position()).unwrap_or_default());
+    }
+    Ok(entries)
+}
+
+/// The inverse of [`map_entries`].
+pub fn encode_map_entries(entries: &BTreeMap<u64, &[u8]>) -> Vec<u8> {
+    let mut out = Vec::new();
+    minicbor::Encoder::new(VecWriter(&mut out)).map(entries.len() as u64).expect("writing to a Vec cannot fail");
+    for (key, value) in entries {
+        out.extend_from_slice(&encode(key));
+        out.extend_from_slice(value);
+    }
+    out
 }
 
 /// Returns the end offset of the first CBOR item, or `None` if the item is incomplete.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::roster::WIRE_VERSIONS;
 
 use crate::membership::ChainArguments;
@@ -87,6 +88,9 @@ pub(crate) struct NextArguments {
     /// Set the wire version that every hub must support. Other hubs are cut off; check `cresset status` first.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(WIRE_VERSIONS.max)))]
     pub(crate) wire_version: Option<u16>,
+    /// Where hubs renew their certificates: `HOST:PORT[@NETWORK]` of `cresset-pki desk`, or `manual`.
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) desk: Option<CertificateRenewal>,
     /// Extend the validity of the roster, with no other change.
     #[arg(long)]
     pub(crate) renew: bool,
@@ -199,8 +203,8 @@ pub(crate) struct GroupChanges {
     /// Rename a sharing group.
     #[arg(long, value_name = "OLD=NEW")]
     pub(crate) rename_group: Vec<String>,
-    /// Date from which members can request a group's history.
-    #[arg(long, value_name = "NAME=DATE")]
+    /// Give new hubs the CLEAR and GREEN objects released since DATE. With NAME: give new members that group's objects.
+    #[arg(long, value_name = "[NAME=]DATE")]
     pub(crate) history_from: Vec<String>,
     /// Exclude hubs whose post-quantum keys are not on a token from a sharing group.
     #[arg(long, value_name = "NAME")]

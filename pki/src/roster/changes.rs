@@ -8,6 +8,7 @@ use cresset_federation::{Partner, Partners};
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::extensions::RosterExtensions;
 use cresset_protocol::membership::roster::{GroupEntry, HubEntry, LogEntry, Officer, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
@@ -15,7 +16,7 @@ use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use super::partners::last_moment;
-use super::recall;
+use super::{extensions, recall};
 use crate::clock;
 use crate::report::short_hex;
 use crate::request::custody;
@@ -25,7 +26,7 @@ const NOTHING: &str = "none";
 type DisplayField = (&'static str, String);
 
 /// Lists the changes, except version, predecessors and times, which always change. `bytes` is the encoding of `new`, which also
-/// contains its partners.
+/// contains its partners and extension fields.
 pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let old = before.body();
     let mut lines = hub_lines(&old.hubs, &new.hubs);
@@ -33,6 +34,7 @@ pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -
     lines.extend(group_lines(&old.groups, &new.groups));
     lines.extend(officer_lines(&old.officers, &new.officers));
     lines.extend(partner_lines(before, new, bytes));
+    lines.extend(extensions::change_lines(before.extensions(), &RosterExtensions::of(bytes), new));
     lines.extend(differences(&whole(old), &whole(new)).map(|difference| format!("~ {difference}")));
     lines
 }

@@ -46,12 +46,13 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport> {
 }
 
 /// Applies `changes` to the sharing groups, and encrypts every group again for the hubs and officers of `body`.
+/// Returns the groups whose history is granted: those that gain a member or are given a date.
 pub(super) fn rebuild(
     chain: &RosterChain,
     body: &mut RosterBody,
     changes: &GroupChanges,
     officer: Option<&Keyholder>,
-) -> Result<()> {
+) -> Result<BTreeSet<GroupId>> {
     let before = chain.effective();
     let known = if changes.dissolve_unread || before.body().groups.is_empty() {
         GroupDocuments::new()
@@ -76,8 +77,11 @@ pub(super) fn rebuild(
     if let Some(name) = adopted.into_keys().next() {
         return Err(PkiError::GroupNotNew(name.to_owned()));
     }
-    for text in &changes.history_from {
-        set_history(&mut documents, text)?;
+    let gains_member =
+        |new: &&GroupDocument| known.get(&new.id).is_some_and(|old| !new.members.is_subset(&old.members));
+    let mut granted: BTreeSet<GroupId> = documents.values().filter(gains_member).map(|document| document.id).collect();
+    for text in changes.history_from.iter().filter(|text| text.contains('=')) {
+        granted.insert(set_history(&mut documents, text)?);
     }
     for name in &changes.refuse_software_keys {
         find(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
@@ -91,7 +95,7 @@ pub(super) fn rebuild(
     let consortium = before.consortium();
     let encrypted = documents.values().map(|document| encrypt_group_document(body, &consortium, document, body.issued));
     body.groups = encrypted.collect::<Result<_, _>>()?;
-    Ok(())
+    Ok(granted)
 }
 
 fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
@@ -165,11 +169,12 @@ fn set_members(
     Ok(())
 }
 
-fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<()> {
+fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<GroupId> {
     let (name, date) = split_pair(text, "beginning of a group's history (NAME=DATE)")?;
     let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
-    find(documents, name)?.history_from = from;
-    Ok(())
+    let document = find(documents, name)?;
+    document.history_from = from;
+    Ok(document.id)
 }
 
 /// Gives a group document a new version and salt, unless it is identical in every predecessor roster.

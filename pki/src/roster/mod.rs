@@ -4,6 +4,7 @@ mod arguments;
 mod assemble;
 mod changes;
 mod endorse;
+pub(crate) mod extensions;
 mod groups;
 mod history;
 mod hubs;
@@ -23,8 +24,8 @@ use std::path::Path;
 
 pub(crate) use arguments::{LIFE_DAYS, RosterCommand};
 pub(crate) use changes::officer_words;
+pub(crate) use extensions::encode_next;
 pub(crate) use next::{draft, encrypt_groups};
-pub(crate) use partners::encode_next;
 pub(crate) use show::to_json;
 pub(crate) use sign::present;
 pub(crate) use suspended::SuspendedHubs;

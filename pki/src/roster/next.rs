@@ -19,7 +19,7 @@ use serde_json::json;
 use super::arguments::{GroupChanges, NextArguments};
 use super::hubs::find;
 use super::inspect::destruction_words;
-use super::{changes, groups, officers, partners, place};
+use super::{changes, extensions, groups, officers, place};
 use crate::applicant::Applicant;
 use crate::clock::{self, DAY};
 use crate::error::{PkiError, Result};
@@ -36,7 +36,7 @@ pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
 
 /// Encrypts the sharing groups, unchanged, for the members of a new body.
 pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer: &Keyholder) -> Result<()> {
-    groups::rebuild(chain, body, &GroupChanges::default(), Some(officer))
+    groups::rebuild(chain, body, &GroupChanges::default(), Some(officer)).map(drop)
 }
 
 pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
@@ -64,9 +64,9 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
     officers::change(&mut body, &prev.consortium(), &arguments.officers)?;
     let needs_officer = !prev.body().groups.is_empty() && !arguments.groups.dissolve_unread;
     let officer = arguments.officer.as_deref().filter(|_| needs_officer).map(Keyholder::open).transpose()?;
-    groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
+    let history_groups = groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
-    let bytes = partners::encode_changed(&chain, &body, &arguments.partners)?;
+    let bytes = extensions::encode_requested(&chain, &body, arguments, history_groups)?;
     let mut changes = changes::proposed(&chain, &body, &bytes);
     changes.extend(notes);
     if changes.is_empty() && !arguments.renew && !chain.is_disputed() {

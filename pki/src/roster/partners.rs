@@ -18,11 +18,6 @@ use crate::error::{PkiError, Result};
 use crate::request::split_pair;
 use crate::{files, membership};
 
-/// Encodes the next version with the current partners. Encoding the body alone would drop them all.
-pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
-    encode_changed(chain, body, &PartnerChanges::default())
-}
-
 /// Encodes the next version after applying `changes` to the partners.
 pub(super) fn encode_changed(chain: &RosterChain, body: &RosterBody, changes: &PartnerChanges) -> Result<Vec<u8>> {
     // Undo changes by conflicting rosters. `of_chain` would drop each disputed partner, and so stop its withdrawals.

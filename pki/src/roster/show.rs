@@ -60,6 +60,7 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixS
             "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
             "status": suspended.status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
             "pq": crate::request::custody(hub.pq), "roles": hub.roles,
+            "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
             "suspended_until": suspended.of(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
         })
     };
@@ -77,6 +78,7 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixS
         "officers": roster.body().officers.iter().map(|officer| &officer.role).collect::<Vec<_>>(),
         "hubs": roster.hubs().iter().map(hub).collect::<Vec<_>>(), "groups": roster.body().groups.len(),
         "associates": roster.body().associates.iter().map(associate).collect::<Vec<_>>(),
+        "renewal": roster.extensions().renewal.as_ref().map(ToString::to_string),
         "partners": partners::to_json(roster),
         "warnings": roster.warnings(now).iter().map(ToString::to_string).collect::<Vec<_>>(),
     })

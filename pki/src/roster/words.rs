@@ -5,8 +5,8 @@ use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::snapshot::RosterValidity;
 
-use super::partners;
 use super::suspended::SuspendedHubs;
+use super::{extensions, partners};
 use crate::clock;
 use crate::request::custody;
 
@@ -44,6 +44,7 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
         let rights = role.rights();
         lines.push(format!("    {jurisdiction} {:<9} {name:<28} without a hub; may read: {rights}", role.word()));
     }
+    lines.extend(extensions::describe(&roster));
     lines.extend(partners::describe(&roster, now));
     if chain.is_disputed() {
         lines.push("  warning: a conflicting roster has the same version; neither is in force".to_owned());

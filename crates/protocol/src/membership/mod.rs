@@ -9,6 +9,7 @@ pub mod digest;
 pub mod draft;
 pub mod endpoint;
 pub mod enrolment;
+pub mod extensions;
 pub mod group;
 pub mod officer_offer;
 pub mod packet;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
+use super::extensions::RosterExtensions;
 use super::roster::{EncryptionKeyEntry, GroupEntry, HubEntry, HubStatus, LogEntry, RosterBody, SignedRoster};
 use crate::ids::{
     ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds,
@@ -21,6 +22,7 @@ const COUNTRIES_MIN: usize = 3;
 #[derive(Clone, Debug)]
 pub struct VerifiedRoster {
     body: RosterBody,
+    extensions: RosterExtensions,
     signed: SignedRoster,
     digest: RosterDigest,
     consortium: ConsortiumId,
@@ -70,12 +72,18 @@ impl VerifiedRoster {
                 by_origin.insert(log.origin.clone(), (index, position));
             }
         }
-        Self { body, signed, digest, consortium, by_spki, by_log, by_origin }
+        let extensions = RosterExtensions::of(&signed.body);
+        Self { body, extensions, signed, digest, consortium, by_spki, by_log, by_origin }
     }
 
     /// The body.
     pub fn body(&self) -> &RosterBody {
         &self.body
+    }
+
+    /// The fields under extension keys.
+    pub fn extensions(&self) -> &RosterExtensions {
+        &self.extensions
     }
 
     /// The encoded body and its signatures.

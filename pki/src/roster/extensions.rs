@@ -1,0 +1,129 @@
+//! Carries a roster's extension fields into the next version, changes them, and describes them.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{GroupId, HubId, UnixSeconds};
+use cresset_protocol::membership::extensions::{CertificateRenewal, HistoryGrant, RosterExtensions};
+use cresset_protocol::membership::roster::RosterBody;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use sha2::{Digest, Sha256};
+
+use super::arguments::{NextArguments, PartnerChanges};
+use super::partners;
+use crate::clock;
+use crate::error::{PkiError, Result};
+use crate::report::short_hex;
+
+/// Changes to the extension fields. `None` keeps a field as it is.
+#[derive(Debug, Default)]
+pub(crate) struct ExtensionChanges {
+    pub(crate) renewal: Option<CertificateRenewal>,
+    /// Grants history from this time to the hubs that the version admits.
+    pub(crate) history_from: Option<UnixSeconds>,
+    /// The sharing groups whose history the version grants.
+    pub(crate) history_groups: BTreeSet<GroupId>,
+}
+
+/// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
+pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
+    encode_with(chain, body, &ExtensionChanges::default())
+}
+
+/// Like [`encode_next`], with `changes` applied.
+pub(crate) fn encode_with(chain: &RosterChain, body: &RosterBody, changes: &ExtensionChanges) -> Result<Vec<u8>> {
+    encode(chain, body, changes, &PartnerChanges::default())
+}
+
+/// Encodes the next version as the options of `roster next` ask.
+pub(super) fn encode_requested(
+    chain: &RosterChain,
+    body: &RosterBody,
+    arguments: &NextArguments,
+    history_groups: BTreeSet<GroupId>,
+) -> Result<Vec<u8>> {
+    let history_from = history_date(&arguments.groups.history_from, body.issued)?;
+    if history_from.is_some() && admitted(&chain.effective(), body).is_empty() {
+        return Err(PkiError::Needs("--request for a new hub, to which `--history-from DATE` applies,"));
+    }
+    let changes = ExtensionChanges { renewal: arguments.desk.clone(), history_from, history_groups };
+    encode(chain, body, &changes, &arguments.partners)
+}
+
+fn encode(
+    chain: &RosterChain,
+    body: &RosterBody,
+    changes: &ExtensionChanges,
+    partner_changes: &PartnerChanges,
+) -> Result<Vec<u8>> {
+    let before = chain.effective();
+    let mut fields = before.extensions().clone();
+    fields.renewal = changes.renewal.clone().or(fields.renewal);
+    fields.history_groups.clone_from(&changes.history_groups);
+    fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
+    if let Some(from) = changes.history_from {
+        fields.history.extend(admitted(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
+        fields.history.sort_by_key(|grant| grant.hub);
+    }
+    Ok(fields.append_to(&partners::encode_changed(chain, body, partner_changes)?)?)
+}
+
+/// The hubs that `body` lists for the first time.
+fn admitted(before: &VerifiedRoster, body: &RosterBody) -> Vec<HubId> {
+    body.hubs.iter().map(|hub| hub.id).filter(|id| before.hub(id).is_none()).collect()
+}
+
+/// Parses the value of `--history-from` that names no sharing group.
+fn history_date(values: &[String], now: UnixSeconds) -> Result<Option<UnixSeconds>> {
+    let mut dates = values.iter().filter(|text| !text.contains('='));
+    let Some(text) = dates.next() else { return Ok(None) };
+    if let Some(second) = dates.next() {
+        return Err(PkiError::bad_value("second date for the history of new hubs", second));
+    }
+    let date = clock::parse_date(text).ok().filter(|date| *date <= now);
+    date.map(Some).ok_or_else(|| PkiError::bad_value("start of history (a past YYYY-MM-DD, or NAME=DATE)", text))
+}
+
+/// Lists every difference between the fields of two versions. `body` is the newer one.
+pub(super) fn change_lines(old: &RosterExtensions, new: &RosterExtensions, body: &RosterBody) -> Vec<String> {
+    let mut lines = Vec::new();
+    if old.renewal != new.renewal {
+        lines.push(format!("~ certificate renewal: {} -> {}", renewal_text(old), renewal_text(new)));
+    }
+    for id in &new.history_groups {
+        lines.push(format!(
+            "+ history of sharing group {id}: its members get its objects since its `history from` date"
+        ));
+    }
+    for (sign, fields, other) in [('-', old, new), ('+', new, old)] {
+        for grant in fields.history.iter().filter(|grant| !other.history.contains(grant)) {
+            lines.push(format!("{sign} history for {}", grant_text(grant, body)));
+        }
+        for (key, value) in fields.unknown.iter().filter(|(key, value)| other.unknown.get(*key) != Some(*value)) {
+            let digest = short_hex(&Sha256::digest(value));
+            lines.push(format!("{sign} field {key} ({digest}), which this release cannot read; upgrade to review it"));
+        }
+    }
+    lines
+}
+
+/// The lines of `roster show`.
+pub(super) fn describe(roster: &VerifiedRoster) -> Vec<String> {
+    let fields = roster.extensions();
+    let mut lines = vec![format!("  renewal        {}", renewal_text(fields))];
+    lines.extend(fields.history.iter().map(|grant| format!("  history        {}", grant_text(grant, roster.body()))));
+    lines
+}
+
+fn renewal_text(fields: &RosterExtensions) -> String {
+    match &fields.renewal {
+        None => "not set".to_owned(),
+        Some(CertificateRenewal::Manual) => "manual".to_owned(),
+        Some(CertificateRenewal::Desk(address)) => format!("desk at {address}"),
+    }
+}
+
+fn grant_text(grant: &HistoryGrant, body: &RosterBody) -> String {
+    let hub = body.hubs.iter().find(|hub| hub.id == grant.hub);
+    let name = hub.map_or_else(|| grant.hub.to_string(), |hub| format!("{} {}", hub.country, hub.domain));
+    format!("{name}: CLEAR and GREEN objects released since {}", clock::words(grant.from))
+}
