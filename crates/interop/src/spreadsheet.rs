@@ -1,9 +1,13 @@
 //! Helpers for CSV cells: spreadsheet-safe quoting, and lists within a cell.
 
-pub use cresset_protocol::csv::quote;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::observable::is_invisible;
+
+/// Quotes text as a CSV cell (RFC 4180) that spreadsheets do not run as a formula.
+pub fn quote(text: &str) -> String {
+    cresset_protocol::csv::quote(text)
+}
 
 /// A name without the differences that a reader cannot see: kinds and runs of spaces, invisible characters, and Unicode
 /// composition (NFKC).

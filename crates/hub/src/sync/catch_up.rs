@@ -15,14 +15,14 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest delay of a start; systemd gives up after 90 s.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Waits until the mirrors are as long as the peers' and their withdrawals are applied. Gives up after `patience` without progress: in a
+/// Waits until the mirrors are as long as the peers' and their withdrawals are applied. Gives up after `max_wait` without progress: in a
 /// crisis a hub that is cut off must still serve.
-pub(crate) async fn before_serving(sync: &Replicator, patience: Duration) {
+pub(crate) async fn before_serving(sync: &Replicator, max_wait: Duration) {
     if sync.ingest.catalog.head().is_ok_and(|head| head == Cursor::START) {
         return;
     }
     let deadline = Instant::now() + WAIT_MAX;
-    let mut is_current = patience.is_zero() || mirror(sync, patience, deadline).await;
+    let mut is_current = max_wait.is_zero() || mirror(sync, max_wait, deadline).await;
     while withdrawals::follow_once(sync) {
         if Instant::now() > deadline {
             is_current = false;
@@ -35,7 +35,7 @@ pub(crate) async fn before_serving(sync: &Replicator, patience: Duration) {
 }
 
 /// Returns whether the logs are up to date.
-async fn mirror(sync: &Replicator, patience: Duration, deadline: Instant) -> bool {
+async fn mirror(sync: &Replicator, max_wait: Duration, deadline: Instant) -> bool {
     let snapshot = sync.membership.snapshot();
     let others = snapshot.active().into_iter().map(|hub| hub.id);
     let mut unasked: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
@@ -43,7 +43,7 @@ async fn mirror(sync: &Replicator, patience: Duration, deadline: Instant) -> boo
     let mut first_answer = None;
     let mut progress = Instant::now();
     let mut missing = 0;
-    while Instant::now() < deadline.min(progress + patience) {
+    while Instant::now() < deadline.min(progress + max_wait) {
         let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unasked.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {
             (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare(sync, peer.hub)).await)

@@ -17,10 +17,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) async fn until_confirmed(
     lifecycle: &LifecycleService,
     until: Option<UnixSeconds>,
-    patience: Duration,
+    max_wait: Duration,
 ) -> Result<(), StoreError> {
     let log = &lifecycle.log;
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + max_wait;
     let size = log.writer.status().signed.map_or(0, |head| head.size.0);
     while Instant::now() < deadline && !log.leaving.is_ordered() {
         let extent = block_in_place(|| ConfirmationSnapshot::of(log, &log.id)?.extent(size, until))?;

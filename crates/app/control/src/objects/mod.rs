@@ -54,9 +54,9 @@ impl ObjectQueryService {
     pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
-        let patience = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
+        let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();
-        let record = tokio::time::timeout(patience, async {
+        let record = tokio::time::timeout(max_wait, async {
             loop {
                 match self.newest(&uuid, version) {
                     Err(error) if error.kind == ErrorKind::NotFound && changes.changed().await.is_ok() => {}

@@ -117,13 +117,13 @@ impl ImportDirectory {
         Ok(())
     }
 
-    /// Schedules a retry. Returns `false` if the file has been unchanged for `patience` seconds, or too many files are waiting.
+    /// Schedules a retry. Returns `false` if the file has been unchanged for `max_wait` seconds, or too many files are waiting.
     pub(super) fn wait(
         &mut self,
         name: &str,
         stamp: FileChangeStamp,
         now: u64,
-        patience: u64,
+        max_wait: u64,
         problem: Option<Problem>,
     ) -> bool {
         let since = match self.waiting.get(name) {
@@ -132,7 +132,7 @@ impl ImportDirectory {
             None => return false,
         };
         let waited = now.saturating_sub(since);
-        let left = patience.checked_sub(waited).filter(|left| *left > 0);
+        let left = max_wait.checked_sub(waited).filter(|left| *left > 0);
         let due = now + waited.clamp(1, PAUSE_MAX_S).min(left.unwrap_or(PAUSE_MAX_S));
         self.waiting.insert(name.to_owned(), WaitingFile { stamp, since, due, problem });
         left.is_some()

@@ -230,7 +230,7 @@ impl ImportJob {
         let now = self.hub.now();
         let known = ImportContext { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
         let opened = work.directory.open(name).map_err(FileError::Unreadable);
-        let (problem, patience) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
+        let (problem, max_wait) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
             Ok(file) => {
                 if file.chain_changed {
                     work.chain = None;
@@ -265,7 +265,7 @@ impl ImportJob {
                 _ => (error.problem(), SETTLE_S),
             },
         };
-        if work.directory.wait(name, stamp, now.0, patience, (patience == KEEP_S).then(|| problem.clone())) {
+        if work.directory.wait(name, stamp, now.0, max_wait, (max_wait == KEEP_S).then(|| problem.clone())) {
             return Ok(false);
         }
         let partner = partner.name.as_str();
