@@ -44,6 +44,7 @@ pub mod misp;
 mod moment;
 pub mod observable;
 pub mod passage;
+mod public_suffix;
 mod registry;
 pub mod sector;
 pub mod sightings;

@@ -4,6 +4,7 @@ use psl::Psl;
 
 use crate::benign::suffix_len;
 use crate::observable::{DomainName, Observable};
+use crate::public_suffix::PublicSuffixes;
 
 /// The domain in A-labels. It may be written as `*.grid.example`, as `@grid.example`, or as the URL of its home page.
 pub(super) fn read(text: &str) -> Result<String, String> {
@@ -25,5 +26,5 @@ pub(super) fn is_public(name: &DomainName) -> bool {
     let name = name.as_str();
     name.ends_with(".example")
         || name.ends_with(".test")
-        || psl::List.find(name.rsplit('.').map(str::as_bytes)).typ.is_some()
+        || PublicSuffixes.find(name.rsplit('.').map(str::as_bytes)).typ.is_some()
 }

@@ -26,6 +26,7 @@ use self::index::{GuardIndex, GuardScope, NameMatches};
 use crate::indicator::{Indicator, RULE_TYPES};
 use crate::misp::default_category;
 use crate::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
+use crate::public_suffix::PublicSuffixes;
 use crate::warninglist::WarningLists;
 
 pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
@@ -286,5 +287,5 @@ pub(crate) fn suffix_len(name: &str) -> usize {
         return "compute-1.amazonaws.com".len();
     }
     // The extra label lets a rule such as `*.kawasaki.jp` match `kawasaki.jp`.
-    psl::List.find(name.rsplit('.').chain(["_"]).map(str::as_bytes)).len
+    PublicSuffixes.find(name.rsplit('.').chain(["_"]).map(str::as_bytes)).len
 }

@@ -1,8 +1,11 @@
 //! Recognises the type of one value of a list.
 
+use psl::Psl;
+
 use super::hint::{TypeHint, is_in};
 use crate::misp::server::indicator;
 use crate::observable::{DomainName, plain_value, refanged, unwrapped};
+use crate::public_suffix::PublicSuffixes;
 
 const VALUE_BYTES_MAX: usize = 8 << 10;
 /// Minimum length of an ssdeep hash, so that a time such as `12:30:45` is not mistaken for one.
@@ -127,7 +130,7 @@ impl ListValue {
         let labels: Vec<&str> = name.as_str().split('.').collect();
         let first = *labels.first()?;
         let ending = *labels.last()?;
-        let suffix = psl::suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
+        let suffix = PublicSuffixes.suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
         let is_public = suffix.is_some() || is_in(SPECIAL_DOMAINS, ending);
         let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
         let is_registered = labels.len() == 2

@@ -3,10 +3,12 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
+use psl::Psl;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use super::{address, refang};
+use crate::public_suffix::PublicSuffixes;
 
 /// The first code point of scripts written without spaces, in which each character is a token.
 const UNSPACED_SCRIPTS: char = '\u{2e80}';
@@ -48,7 +50,7 @@ pub fn tokens(text: &str) -> impl Iterator<Item = Token> {
 
 /// Whether the last word of a dotted name, in lower case, makes it the name of a file rather than of a host.
 pub fn is_file_extension(word: &str) -> bool {
-    let is_domain = psl::suffix(format!("a.{word}").as_bytes()).is_some_and(|suffix| suffix.is_known());
+    let is_domain = PublicSuffixes.suffix(format!("a.{word}").as_bytes()).is_some_and(|suffix| suffix.is_known());
     EXTENSIONS.contains(&word) || !(is_domain || SPECIAL_DOMAINS.contains(&word))
 }
 
