@@ -1,6 +1,7 @@
 //! A whole node for tests, with real files, a file key store, a roster of three hubs, and a manual clock.
 
 use std::ops::Deref;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -203,7 +204,12 @@ async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> H
     services
 }
 
-async fn start_unsigned(config: &HubConfig, clock: Clock, formats: Formats) -> HubServices {
+/// The future is boxed so that the start of a hub is compiled here, and not again in the tests of every feature.
+fn start_unsigned(
+    config: &HubConfig,
+    clock: Clock,
+    formats: Formats,
+) -> Pin<Box<dyn Future<Output = HubServices> + '_>> {
     let setup = HubDependencies {
         backend: crate::state::backend::StorageBackend::Embedded,
         keys: cresset_token::open(&config.keys).unwrap(),
@@ -213,7 +219,7 @@ async fn start_unsigned(config: &HubConfig, clock: Clock, formats: Formats) -> H
         checks: QualityChecks::load(&config.publish).unwrap(),
         drafts: Arc::new(NoDrafts),
     };
-    HubServices::start(config, setup).await.unwrap()
+    Box::pin(async move { HubServices::start(config, setup).await.unwrap() })
 }
 
 impl Deref for TestHub {
