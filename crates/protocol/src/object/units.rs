@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use crate::object::marking::Marking;
 use crate::object::marking_numbers::MarkingInterner;
-use crate::object::unit::{Attribute, Unit, UnitKind, path_bytes};
-use page::PackedUnitPage;
+use crate::object::unit::{Unit, UnitKind};
+use page::{PackedUnitPage, unit_bytes};
 
 /// Memory budget for decoded units, in bytes. Most objects fit entirely.
 const READY_BYTES: u64 = 4 << 20;
@@ -185,13 +185,6 @@ impl Units {
     }
 }
 
-/// Approximate memory use of a unit in bytes.
-fn unit_bytes(unit: &Unit) -> u64 {
-    let of_attribute =
-        |attribute: &Attribute| (size_of::<Attribute>() + attribute.value.len()) as u64 + path_bytes(&attribute.path);
-    (size_of::<Unit>() + unit.type_name.len()) as u64 + unit.attributes.iter().map(of_attribute).sum::<u64>()
-}
-
 impl IntoIterator for Units {
     type Item = Unit;
     type IntoIter = Box<dyn Iterator<Item = Unit> + Send>;
@@ -244,7 +237,7 @@ mod tests {
 
     use super::*;
     use crate::object::marking::Tlp;
-    use crate::object::unit::PathStep;
+    use crate::object::unit::{Attribute, PathStep};
 
     fn unit(number: u32, values: u32) -> Unit {
         let attribute = |value: u32| Attribute {

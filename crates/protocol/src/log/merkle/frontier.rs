@@ -60,3 +60,12 @@ impl Frontier {
         from_right.fold(*last, |right, left| node_hash(left, &right))
     }
 }
+
+/// Root over the given leaf hashes.
+pub fn root_over(leaves: &[NodeHash]) -> NodeHash {
+    let mut frontier = Frontier::new();
+    for leaf in leaves {
+        frontier.append(*leaf);
+    }
+    frontier.root()
+}

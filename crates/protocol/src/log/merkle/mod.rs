@@ -12,7 +12,7 @@ use thiserror::Error;
 use crate::hash::sha256;
 use crate::ids::NodeHash;
 
-pub use frontier::Frontier;
+pub use frontier::{Frontier, root_over};
 pub use prove::{
     MemoryTree, NodeSource, ProveError, covering_subtrees, prove_consistency, prove_explicit_consistency,
     prove_inclusion, prove_subtree_consistency, prove_subtree_inclusion, root_of, subtree_hash,
@@ -44,15 +44,6 @@ pub fn is_subtree(start: u64, end: u64) -> bool {
         Some(len) => len.checked_next_power_of_two().is_some_and(|unit| start.is_multiple_of(unit)),
         None => false,
     }
-}
-
-/// Root over the given leaf hashes.
-pub fn root_over(leaves: &[NodeHash]) -> NodeHash {
-    let mut frontier = Frontier::new();
-    for leaf in leaves {
-        frontier.append(*leaf);
-    }
-    frontier.root()
 }
 
 /// Largest power of two below `n`, the size of the left child; `n` is at least 2.

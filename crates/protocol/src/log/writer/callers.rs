@@ -3,25 +3,9 @@
 use super::io::Lane;
 use super::lanes::QueuedAppend;
 use super::start::WriterTime;
-use super::{AppendOutcome, AppendTicket, Durability, LogWriterOutput, Writer};
-use crate::ids::{LeafIndex, TreeSize};
+use super::{AppendOutcome, AppendState, AppendTicket, Durability, LogWriterOutput, PendingAppend, Writer};
+use crate::ids::TreeSize;
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
-
-/// An append that has been accepted but not yet signed.
-pub(super) struct PendingAppend {
-    pub(super) since: u64,
-    pub(super) leaves: usize,
-    pub(super) state: AppendState,
-    pub(super) answered: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AppendState {
-    Volatile,
-    Queueing,
-    Queued,
-    Flushing { first: LeafIndex, persisted: bool },
-}
 
 impl Writer {
     pub(super) fn append(

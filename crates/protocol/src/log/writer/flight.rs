@@ -1,26 +1,10 @@
 //! The steps of a flush: persist the leaves, update the anti-rollback fence, sign, then persist the signed checkpoint.
 
-use super::callers::{AppendState, PendingAppend};
 use super::start::{FenceValue, Head, WriterTime};
-use super::{Flush, LogWriterOutput, Writer, WriterStep};
+use super::{AppendState, Flush, FlushStage, InFlightFlush, LogWriterOutput, PendingAppend, Writer, WriterStep};
 use crate::ids::LeafIndex;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
-
-pub(super) enum FlushStage {
-    Idle,
-    Persisting(InFlightFlush),
-    Fencing(InFlightFlush),
-    Signing(InFlightFlush),
-    PersistingNote(InFlightFlush, SignedCheckpoint),
-    Halted,
-}
-
-pub(super) struct InFlightFlush {
-    pub(super) flush: Flush,
-    /// When to repeat the command that failed.
-    pub(super) retry_at: Option<u64>,
-}
 
 impl Writer {
     pub(super) fn start_flush_if_due(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {

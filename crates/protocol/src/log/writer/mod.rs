@@ -25,8 +25,7 @@ pub use gate::{GateOpenReason, PeerHeadReport, answers_needed};
 pub use io::{AppendOutcome, AppendTicket, Durability, Flush, Lane, LogWriterInput, LogWriterOutput, WriterStep};
 pub use start::{BootId, FenceValue, Head, UnsignedHead, WriterConfig, WriterResumeState, WriterTime, WriterTiming};
 
-use callers::PendingAppend;
-use flight::{FlushStage, InFlightFlush};
+use crate::log::checkpoint::SignedCheckpoint;
 use gate::{GateVerdict, StartupGate};
 use lanes::{LaneQueues, QueuedAppend};
 
@@ -35,6 +34,37 @@ pub use self::{
     LogWriterOutput as Output, PeerHeadReport as PeerView, UnsignedHead as Pending, WriterResumeState as Resume,
     WriterStep as Step, WriterTime as Moment, WriterTiming as Pace,
 }; // former names
+
+enum FlushStage {
+    Idle,
+    Persisting(InFlightFlush),
+    Fencing(InFlightFlush),
+    Signing(InFlightFlush),
+    PersistingNote(InFlightFlush, SignedCheckpoint),
+    Halted,
+}
+
+struct InFlightFlush {
+    flush: Flush,
+    /// When to repeat the command that failed.
+    retry_at: Option<u64>,
+}
+
+/// An append that has been accepted but not yet signed.
+struct PendingAppend {
+    since: u64,
+    leaves: usize,
+    state: AppendState,
+    answered: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AppendState {
+    Volatile,
+    Queueing,
+    Queued,
+    Flushing { first: LeafIndex, persisted: bool },
+}
 
 /// The state machine that orders, persists and signs the leaves of the hub's own log.
 pub struct Writer {

@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use minicbor::{Decoder, Encoder, decode, encode};
 
-use super::unit_bytes;
 use crate::codec::VecWriter;
 use crate::object::marking::Marking;
-use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind};
+use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
 
 /// Page limits in units and uncompressed bytes. Reading a unit requires decoding all earlier units of its page.
 const UNITS_MAX: usize = 512;
@@ -134,4 +133,11 @@ impl<M: AsRef<[Marking]>> UnitPageIter<M> {
         (self.at, self.prefix) = (from.position(), prefix);
         Ok(self.last.insert(Arc::new(Unit { kind, type_name, uuid, marking, attributes })).clone())
     }
+}
+
+/// Approximate memory use of a unit in bytes.
+pub(super) fn unit_bytes(unit: &Unit) -> u64 {
+    let of_attribute =
+        |attribute: &Attribute| (size_of::<Attribute>() + attribute.value.len()) as u64 + path_bytes(&attribute.path);
+    (size_of::<Unit>() + unit.type_name.len()) as u64 + unit.attributes.iter().map(of_attribute).sum::<u64>()
 }

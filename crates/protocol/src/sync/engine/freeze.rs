@@ -6,31 +6,13 @@
 use std::sync::Arc;
 
 use super::budget::ForkBackoff;
+use super::frozen_log::FrozenLogState;
 use super::mirror::{ActiveLogFetch, Mirror};
 use super::{StepContext, SyncEngine, SyncEngineOutput};
-use crate::ids::{HubId, LogId, NodeHash, TreeSize};
+use crate::ids::{HubId, LogId, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
-use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
+use crate::log::checkpoint::Checkpoint;
 use crate::log::evidence::{EvidenceError, EvidenceShare, ProvenFork};
-
-/// The state of a log that is frozen because it forked.
-pub(super) struct FrozenLogState {
-    /// The size up to which the log remains valid.
-    at: TreeSize,
-    /// The common prefix of both histories, if the fork point is known.
-    common: Option<Checkpoint>,
-    older: Arc<SignedCheckpoint>,
-    newer: Arc<SignedCheckpoint>,
-    /// The number of fetches started, for round-robin peer selection.
-    fetches: usize,
-    /// Back-off between rounds of asking all peers.
-    rounds: ForkBackoff,
-    /// Back-off between searches for the fork point.
-    searches: ForkBackoff,
-    /// Evidence that has not yet been written to this hub's log.
-    untold: Option<Box<EvidenceShare>>,
-    telling: ForkBackoff,
-}
 
 /// The outcome of verifying fork evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,37 +156,5 @@ impl SyncEngine {
         if let Some(frozen) = self.frozen.get_mut(log) {
             frozen.rounds = ForkBackoff::default();
         }
-    }
-}
-
-impl FrozenLogState {
-    /// The signed checkpoint that covers the missing leaves, and the head to fetch up to.
-    fn reachable(&self) -> (Arc<SignedCheckpoint>, Checkpoint) {
-        if let Some(common) = &self.common {
-            return (self.older.clone(), common.clone());
-        }
-        // If the sizes are equal, alternate, because peers may have either history.
-        let same_size = self.older.checkpoint.size == self.newer.checkpoint.size;
-        let note = if same_size && !self.rounds.is_odd_turn() { &self.older } else { &self.newer };
-        (note.clone(), note.checkpoint.clone())
-    }
-
-    /// A checkpoint that contradicts the local copy, if the point of divergence is still unknown.
-    fn stranger(&self, on_disk: impl Fn(TreeSize) -> Option<NodeHash>) -> Option<&Arc<SignedCheckpoint>> {
-        if let Some(common) = &self.common
-            && on_disk(common.size)? == common.root
-        {
-            return None;
-        }
-        // Try the newer checkpoint first, because the author of the evidence has at least that history.
-        let mut notes = [&self.newer, &self.older];
-        if self.searches.is_odd_turn() {
-            notes.reverse();
-        }
-        notes.into_iter().find(|note| match on_disk(note.checkpoint.size) {
-            Some(root) => root != note.checkpoint.root,
-            // With a known common prefix, reaching this point means that the local copy matches neither history.
-            None => self.common.is_some(),
-        })
     }
 }

@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{ProtocolViolation, StepContext, StoredLogTrees, SyncEngine, SyncEngineOutput};
-use crate::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds};
+use super::fork_search::{ForkSearch, ForkSearchStep, PendingProofRequest};
+use super::{ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
+use crate::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::evidence::{EvidenceShare, ForkPoint, LeafPath};
 use crate::log::kinds::KindTag;
@@ -16,41 +17,6 @@ use crate::suite::Suite;
 
 /// Seconds after which an unanswered proof request is sent to another peer.
 pub const INQUIRY_STALL_S: u64 = 3;
-/// Time limit of a fork search, in seconds.
-pub const INQUIRY_S: u64 = 60;
-
-pub(super) struct ForkSearch {
-    /// A checkpoint whose leaves are all stored locally.
-    held: Arc<SignedCheckpoint>,
-    /// The conflicting checkpoint.
-    other: Arc<SignedCheckpoint>,
-    /// Lower bound on the length of the common prefix.
-    common: u64,
-    /// A size at which the histories are known to differ. `None` while the other may simply be longer.
-    differing: Option<u64>,
-    /// The inclusion proof of leaf `common` in the other history.
-    path: Option<LeafPath>,
-    /// The peer that sent an invalid package. It is blamed if there is no fork.
-    accused: Option<HubId>,
-    question: PendingProofRequest,
-    began: UnixSeconds,
-    /// Peers that lack the other history or did not respond.
-    without: BTreeSet<HubId>,
-}
-
-#[derive(Clone, Copy)]
-struct PendingProofRequest {
-    to: HubId,
-    at: UnixSeconds,
-    index: LeafIndex,
-}
-
-enum ForkSearchStep {
-    Ask(LeafIndex),
-    /// The first differing leaf, with its inclusion proof in the other history.
-    Found(LeafIndex, LeafPath),
-    NoFork,
-}
 
 impl SyncEngine {
     /// Starts a search for the fork point between `other` and the local copy. Returns false if it cannot start yet.
@@ -188,55 +154,5 @@ impl SyncEngine {
             // Count this search towards the back-off of the newly frozen log.
             self.may_search(step, &log);
         }
-    }
-}
-
-impl ForkSearch {
-    fn is_over(&self, now: UnixSeconds) -> bool {
-        now.0.saturating_sub(self.began.0) >= INQUIRY_S
-    }
-
-    fn next(&self) -> ForkSearchStep {
-        let Some(differing) = self.differing else {
-            // The proof of the first leaf after the shorter history shows whether it is a prefix of the longer one.
-            return ForkSearchStep::Ask(LeafIndex(self.held.checkpoint.size.0));
-        };
-        let range = differing.saturating_sub(self.common);
-        let index = LeafIndex(self.common + range / 2);
-        match (range, &self.path) {
-            (0, _) => ForkSearchStep::NoFork,
-            (1, Some(path)) => ForkSearchStep::Found(index, path.clone()),
-            _ => ForkSearchStep::Ask(index),
-        }
-    }
-
-    /// Narrows the search with an inclusion proof. Returns false if the proof is invalid.
-    fn learn(&mut self, history: &dyn StoredLogTrees, log: &LogId, index: LeafIndex, path: LeafPath) -> bool {
-        let Ok(before) = path.frontier_before(index, &self.other.checkpoint) else { return false };
-        if history.root(log, before.size()) == Some(before.root()) {
-            // If the whole local copy matches, the other history only extends it, and the search range becomes empty.
-            self.differing.get_or_insert(index.0);
-            self.common = index.0;
-            self.path = Some(path);
-        } else {
-            self.differing = Some(index.0);
-        }
-        true
-    }
-
-    fn fork_point(
-        &self,
-        history: &dyn StoredLogTrees,
-        log: &LogId,
-        index: LeafIndex,
-        other: LeafPath,
-    ) -> Option<ForkPoint> {
-        let held = LeafPath::of(&*history.tree(log)?, index, self.held.checkpoint.size).ok()?;
-        let (older, newer) = if self.held_is_older() { (held, other) } else { (other, held) };
-        Some(ForkPoint { index, older, newer })
-    }
-
-    fn held_is_older(&self) -> bool {
-        self.held.checkpoint.size < self.other.checkpoint.size
     }
 }

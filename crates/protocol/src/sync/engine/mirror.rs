@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::budget::{CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, SyncTokenBucket};
-use super::inquiry::ForkSearch;
-use super::{FETCH_STALL_S, MirrorCommit, MirrorState, SyncEngineOutput};
+use super::fork_search::ForkSearch;
+use super::{MirrorCommit, MirrorState, SyncEngineOutput};
 use crate::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
 use crate::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::evidence::EvidenceShare;
 use crate::log::merkle::Frontier;
 use crate::sync::announcement::VerifiedAnnouncement;
+
+/// A fetch that has made no progress for this long is given to another peer, in seconds.
+pub const FETCH_STALL_S: u64 = 30;
 
 /// Fork evidence from another hub's log that is not yet verified.
 pub(super) struct PendingForkEvidence {

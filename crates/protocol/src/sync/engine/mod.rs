@@ -8,7 +8,9 @@
 
 mod budget;
 mod fetch;
+mod fork_search;
 mod freeze;
+mod frozen_log;
 mod gossip;
 mod heads;
 mod inquiry;
@@ -26,8 +28,8 @@ pub use self::budget::{
     CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, FORK_PAUSE_S, FORK_PAUSE_S_MAX,
     NEIGHBOUR_BURST, UNJUDGED_MAX,
 };
-use self::freeze::FrozenLogState;
-pub use self::inquiry::{INQUIRY_S, INQUIRY_STALL_S};
+use self::frozen_log::FrozenLogState;
+pub use self::inquiry::INQUIRY_STALL_S;
 pub use self::io::{
     AnnouncementCheck, GossipVerdict, MessageId, MirrorCommit, MirrorState, ProtocolViolation, StoredLogTrees,
     SyncEngineInput, SyncEngineOutput,
@@ -39,6 +41,8 @@ use crate::signing::SignatureVerifier;
 use crate::sync::directory::LogDirectory;
 use crate::sync::steady::SteadyClock;
 
+pub use self::fork_search::INQUIRY_S;
+pub use self::mirror::FETCH_STALL_S;
 pub use self::{
     AnnouncementCheck as Examined, GossipVerdict as Verdict, MirrorCommit as Commit, ProtocolViolation as Offence,
     StoredLogTrees as History, SyncEngine as Engine, SyncEngineInput as Input, SyncEngineOutput as Output,
@@ -48,8 +52,6 @@ pub use self::{
 pub const HEADS_COMPARE_S: u64 = 60;
 /// A log whose newest head is older than this is shown as stale, in seconds.
 pub const STALE_S: u64 = 1_800;
-/// A fetch that has made no progress for this long is given to another peer, in seconds.
-pub const FETCH_STALL_S: u64 = 30;
 
 /// The state machine that mirrors and verifies the logs of all other hubs.
 pub struct SyncEngine {
