@@ -33,8 +33,8 @@ use crate::packet::OfficerPacket;
 use crate::report::{CommandReport, InspectResult};
 use crate::roster::inspect::{endorsement, offer, proven_leaf};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
+use verdict::PEM_MARK;
 
-const PEM_MARK: &[u8] = b"-----BEGIN CERTIFICATE-----";
 const CRL_MARK: &[u8] = b"-----BEGIN X509 CRL-----";
 
 #[derive(Debug, Args)]

@@ -1,16 +1,17 @@
 //! Preparing tokens for a ceremony or an enrolment.
 
 mod doctor;
+mod pin;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_token::pin::PromptSource;
-use cresset_token::{InitToken, InitialisedToken, KeyStoreError, Pin, PinSource, check_init_token, init_token};
+use cresset_token::{InitToken, InitialisedToken, KeyStoreError, Pin, check_init_token, init_token};
 use serde_json::json;
 
 use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
+use pin::{new_pin, read_pin};
 
 /// Length of the label field in PKCS#11.
 const LABEL_BYTES_MAX: usize = 32;
@@ -79,18 +80,4 @@ pub(crate) fn initialise(module: &Path, label: &str, new: &NewToken) -> Result<(
 
 pub(crate) fn ready(label: &str, token: &InitialisedToken) -> String {
     format!("Token `{label}` is ready in slot {} (serial {}).", token.slot, token.serial.trim())
-}
-
-/// A typed PIN is asked for twice: a typing error would lock its owner out.
-fn new_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
-    let pin = read_pin(file, whose)?;
-    if file.is_none() && !pin.is_same_as(&read_pin(None, &format!("{whose}, again"))?) {
-        return Err(PkiError::PinsDiffer);
-    }
-    Ok(pin)
-}
-
-fn read_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
-    let source = file.map_or(PinSource::Prompt(PromptSource {}), PinSource::file);
-    Ok(source.read(whose).map_err(cresset_token::KeyStoreError::from)?)
 }

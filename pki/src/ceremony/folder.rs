@@ -16,6 +16,18 @@ use crate::files;
 pub(super) const PLAN_FILE: &str = "plan.toml";
 pub(super) const PLAN_BYTES_MAX: usize = 16 << 10;
 
+pub(crate) const ID_FILE: &str = "consortium.id";
+
+pub(crate) const ROOT_FILE: &str = "root.pem";
+
+pub(crate) const ISSUING_FILE: &str = "issuing.pem";
+
+pub(crate) const ROSTER_FILE: &str = "roster.cbor";
+
+pub(super) const TRANSCRIPT_FILE: &str = "transcript.cbor";
+
+pub(super) const PAGE_FILE: &str = "summary.txt";
+
 pub(super) struct CeremonyDirectory {
     pub(super) path: PathBuf,
     pub(super) plan: CeremonyPlan,

@@ -21,7 +21,8 @@ use serde_json::json;
 
 pub(crate) use self::arguments::CeremonyCommand;
 use self::arguments::{DraftArguments, FoundArguments, IdArguments, KeysArguments, SignArguments, VerifyArguments};
-use self::folder::{CeremonyDirectory, PLAN_BYTES_MAX};
+use self::folder::{CeremonyDirectory, PAGE_FILE, PLAN_BYTES_MAX, TRANSCRIPT_FILE};
+pub(crate) use self::folder::{ID_FILE, ISSUING_FILE, ROOT_FILE, ROSTER_FILE};
 use self::plan::{CeremonyPlan, CeremonyPlanFile};
 pub(crate) use self::plan::{ISSUING, ROOT};
 pub(crate) use self::progress::{CeremonyProgress, finish_if_complete, progress, take_turn};
@@ -33,12 +34,6 @@ use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::{clock, consent, files, membership};
 
-pub(crate) const ID_FILE: &str = "consortium.id";
-pub(crate) const ROOT_FILE: &str = "root.pem";
-pub(crate) const ISSUING_FILE: &str = "issuing.pem";
-pub(crate) const ROSTER_FILE: &str = "roster.cbor";
-const TRANSCRIPT_FILE: &str = "transcript.cbor";
-const PAGE_FILE: &str = "summary.txt";
 const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do you sign?";
 
 pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport> {

@@ -20,6 +20,8 @@ use crate::certificate::{parse_pem, public_key};
 use crate::clock;
 use crate::error::Result;
 
+pub(super) const PEM_MARK: &[u8] = b"-----BEGIN CERTIFICATE-----";
+
 /// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
 pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
     let roster = chain.current();
