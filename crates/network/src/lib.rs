@@ -16,6 +16,7 @@ mod attachments;
 mod behaviour;
 mod codec;
 mod dialer;
+mod error;
 mod frame;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::missing_panics_doc, reason = "test code")]
@@ -43,7 +44,7 @@ use libp2p::core::multiaddr::Protocol;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::transport::{Clock, Identity, MembershipReader, TlsError};
+use crate::transport::{Clock, Identity, MembershipReader};
 
 pub use attachments::{
     AttachmentPiece, AttachmentSource, AttachmentStream, CHUNKS_PER_REQUEST_MAX, STREAMS_PER_HUB_MAX,
@@ -58,13 +59,8 @@ pub use messages::{
 pub use peers::Peer;
 pub use serve::{EnvelopeBytes, Serve};
 
+pub use self::error::NetworkError;
 pub use self::{PeerRosterState as RosterStanding, RequestRejection as Refusal}; // former names
-
-/// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
-const EVENTS_WAITING_MAX: usize = 1_024;
-/// Capacity of the command channel; callers wait when it is full.
-const COMMANDS_WAITING_MAX: usize = 256;
-
 /// The dependencies of the network.
 pub struct NetworkParts {
     /// This hub's identity.
@@ -111,38 +107,8 @@ pub struct Network {
     pub task: JoinHandle<()>,
 }
 
-impl Network {
-    /// Starts listening and dialling. Needs a multi-threaded tokio runtime with time and I/O.
-    ///
-    /// # Errors
-    /// [`NetworkError`] if the identity is unusable or an address cannot be bound.
-    pub fn start(parts: NetworkParts) -> Result<Self, NetworkError> {
-        swarm_task::SwarmTask::spawn(parts)
-    }
-}
-
 pub(crate) fn multiaddr(address: SocketAddr) -> Multiaddr {
     Multiaddr::from(address.ip()).with(Protocol::Tcp(address.port()))
-}
-
-/// An error while starting the network.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum NetworkError {
-    /// The TLS identity is unusable.
-    #[error("the TLS identity is unusable")]
-    Tls(#[from] TlsError),
-    /// The address is in use or is not local.
-    #[error("cannot listen on `{address}`: {reason}")]
-    Listen {
-        /// The address.
-        address: SocketAddr,
-        /// The system's error.
-        reason: String,
-    },
-    /// gossipsub refused its configuration.
-    #[error("gossip cannot be set up: {0}")]
-    Gossip(String),
 }
 
 #[cfg(test)]

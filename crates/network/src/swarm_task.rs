@@ -26,10 +26,7 @@ use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, 
 use super::peers::{Peer, Peers};
 use super::serve::RequestServer;
 use super::streams::{StreamKind, StreamServer};
-use super::{
-    COMMANDS_WAITING_MAX, EVENTS_WAITING_MAX, Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr,
-    resolve,
-};
+use super::{Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr, resolve};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
 use crate::transport::{self, AuthenticatedPeer, Member, MembershipReader, peer_id};
 
@@ -469,5 +466,21 @@ fn request_error(failure: &OutboundFailure) -> RequestError {
         OutboundFailure::Timeout => RequestError::TimedOut,
         OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => RequestError::UnexpectedAnswer,
         _ => RequestError::NotConnected,
+    }
+}
+
+/// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
+const EVENTS_WAITING_MAX: usize = 1_024;
+
+/// Capacity of the command channel; callers wait when it is full.
+const COMMANDS_WAITING_MAX: usize = 256;
+
+impl Network {
+    /// Starts listening and dialling. Needs a multi-threaded tokio runtime with time and I/O.
+    ///
+    /// # Errors
+    /// [`NetworkError`] if the identity is unusable or an address cannot be bound.
+    pub fn start(parts: NetworkParts) -> Result<Self, NetworkError> {
+        SwarmTask::spawn(parts)
     }
 }

@@ -8,6 +8,7 @@ mod coalesce;
 mod connection_limit;
 mod handshake;
 mod hello;
+mod identity;
 mod idle;
 mod kx;
 mod membership;
@@ -21,10 +22,8 @@ mod verifier;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX};
 use cresset_protocol::signing::SignatureVerifier;
-use cresset_token::keystore::{KeyName, KeyStore};
 use futures::io::BufReader;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
@@ -49,24 +48,12 @@ pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest}
 pub use verifier::{ALL as SIGNATURES, CertificateRefused, judge_certificate};
 
 pub use self::AuthenticatedPeer as Authenticated; // former name
+pub use self::identity::Identity;
 
 /// Without a timeout, the kernel retries a filtered port for two minutes, with pauses of up to a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// I/O buffer size, to save system calls: Yamux writes each header separately, and rustls reads 4 KiB at a time.
 const BUFFER_BYTES: usize = 128 << 10;
-
-/// This hub's identity on the wire.
-#[derive(Clone)]
-pub struct Identity {
-    /// Our hub.
-    pub hub: HubId,
-    /// Certificate and TLS key.
-    pub tls: TlsIdentity,
-    /// The key store with the authentication keys.
-    pub keys: Arc<dyn KeyStore>,
-    /// Names of the hub's ML-DSA-65 authentication keys. The roster determines which is used.
-    pub authentication_keys: Vec<KeyName>,
-}
 
 pub(crate) struct BuiltTransport {
     pub(crate) transport: Boxed<(PeerId, StreamMuxerBox)>,
