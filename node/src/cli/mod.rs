@@ -9,6 +9,7 @@ mod fsck;
 mod help;
 mod init;
 mod migrate;
+mod owner;
 mod recover;
 mod run;
 mod signer;
@@ -37,9 +38,9 @@ use self::config::ConfigCommand;
 use self::enrol::EnrolCommand;
 use self::error::{NodeCommandResult, NodeError};
 use self::help::HELP;
+use self::owner::{as_owner, refuse_root};
 use crate::config::{Config, DEFAULT_PATH};
 use crate::features::Features;
-use crate::service::user::ServiceUser;
 use crate::telemetry::{self, LogFormat};
 
 /// Runs the command that the process was started with.
@@ -323,20 +324,6 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Export(arguments) => export::commands::run(&client(config)?, arguments, output),
     };
     Ok(outcome?)
-}
-
-/// The configuration, for a command that writes to the data directory.
-fn as_owner(path: &Path) -> Result<Config, NodeError> {
-    let config = Config::load(path)?;
-    refuse_root(&config)?;
-    Ok(config)
-}
-
-fn refuse_root(config: &Config) -> Result<(), NodeError> {
-    match ServiceUser::instead_of_root(&config.hub.data_dir) {
-        Some(_) => Err(NodeError::Root(config.hub.data_dir.clone())),
-        None => Ok(()),
-    }
 }
 
 fn client(config: &Path) -> Result<ControlClient, NodeError> {
