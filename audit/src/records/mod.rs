@@ -12,7 +12,7 @@ mod transfers;
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash};
+use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundledLog, LogPaths, SidecarItem};
 use cresset_protocol::log::entry::Entry;
@@ -27,7 +27,6 @@ use serde::Serialize;
 use self::openings::AbsentOpenings;
 use self::roster_order::RosterOrder;
 use self::selection::ExpectedRecords;
-pub(crate) use self::slots::Receipt;
 use crate::alerts::AlertRecords;
 use crate::attachments::AttachmentRecords;
 use crate::audience::{AudienceChecker, RecipientsByView};
@@ -42,6 +41,18 @@ use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
 use crate::words::{chain, plain};
+
+/// A hub's logged statement that it received and decrypted what a leaf of another log published.
+pub(crate) struct Receipt {
+    pub(crate) log: LogId,
+    pub(crate) index: u64,
+    /// Index of the time-slot leaf that contains this receipt, in the receiver's log.
+    pub(crate) slot: u64,
+    /// The time of receipt, by the receiver's clock.
+    pub(crate) time: UnixSeconds,
+    /// Whether the receiver stored it as an object.
+    pub(crate) accepted: bool,
+}
 
 #[derive(Default)]
 pub(crate) struct RecordsReplay {

@@ -1,30 +1,17 @@
 //! Checks time-slot leaves: periodic log entries that commit to a hub's receipts and erasures of other hubs' objects.
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::public::DestructionStatus;
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotShare, SlotStatement};
 
-use super::{IndexedLeaf, RecordChecker};
+use super::{IndexedLeaf, Receipt, RecordChecker};
 use crate::departure::DepartureDeclaration;
 use crate::facts::LeafEventKind;
 use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 use crate::words::plain;
-
-/// A hub's logged statement that it received and decrypted what a leaf of another log published.
-pub(crate) struct Receipt {
-    pub(crate) log: LogId,
-    pub(crate) index: u64,
-    /// Index of the time-slot leaf that contains this receipt, in the receiver's log.
-    pub(crate) slot: u64,
-    /// The time of receipt, by the receiver's clock.
-    pub(crate) time: UnixSeconds,
-    /// Whether the receiver stored it as an object.
-    pub(crate) accepted: bool,
-}
 
 impl RecordChecker<'_, '_> {
     pub(super) fn slot(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
