@@ -1,5 +1,6 @@
 //! Token diagnostics: checks the reported capabilities, then logs in once and tests temporary keys.
 
+mod check;
 mod said;
 mod tried;
 
@@ -7,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cryptoki::slot::{Slot, TokenInfo};
-use serde::Serialize;
 
 use crate::error::KeyStoreError;
 use crate::pin::{Pin, PinSource, PromptSource};
@@ -17,33 +17,8 @@ use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::pkcs11::profile::DeviceProfile;
 use crate::settings::{Pkcs11Config, TokenSelector};
 
+pub use self::check::{TokenCheck, TokenCheckStatus};
 pub use self::{TokenCheck as Check, TokenCheckStatus as Verdict, TokenDiagnostics as Examination}; // former names
-
-/// The status of a diagnostic check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum TokenCheckStatus {
-    /// The check passed.
-    Ok,
-    /// The token works, but needs attention.
-    Warn,
-    /// Does not work with Cresset.
-    Fail,
-}
-
-/// The result of one diagnostic check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TokenCheck {
-    /// The name of the check.
-    pub check: &'static str,
-    /// Whether the check passed.
-    pub verdict: TokenCheckStatus,
-    /// What was found.
-    pub finding: String,
-    /// What to do about it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remedy: Option<&'static str>,
-}
 
 /// A token under examination.
 pub struct TokenDiagnostics {
@@ -87,23 +62,6 @@ impl TokenDiagnostics {
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
     pub fn try_out(&self, pin: Pin) -> Vec<TokenCheck> {
         tried::checks(&self.config, pin)
-    }
-}
-
-impl TokenCheck {
-    /// A check that passed.
-    pub fn ok(check: &'static str, finding: impl Into<String>) -> Self {
-        Self { check, verdict: TokenCheckStatus::Ok, finding: finding.into(), remedy: None }
-    }
-
-    /// A check that passed with a warning.
-    pub fn warn(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
-        Self { check, verdict: TokenCheckStatus::Warn, finding: finding.into(), remedy: Some(remedy) }
-    }
-
-    /// A check that failed.
-    pub fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
-        Self { check, verdict: TokenCheckStatus::Fail, finding: finding.into(), remedy: Some(remedy) }
     }
 }
 
