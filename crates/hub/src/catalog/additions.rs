@@ -9,8 +9,6 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::Catalog;
 
-pub(super) const CACHED_MAX: u64 = 100_000;
-
 impl Catalog {
     /// The version that first contained all of this version's content. That is an earlier version if a STIX document has only had
     /// values removed since, with its objects and markings unchanged.

@@ -2,12 +2,11 @@
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{Graph, Link};
-use cresset_protocol::ids::{ObjectRoot, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::{CatalogEntry, Term};
 use cresset_provenance::objects::ObjectRecord;
-use parking_lot::Mutex;
 
 use super::{Catalog, CatalogScan, ObjectIdentity, Query};
 
@@ -17,10 +16,6 @@ const LINKED_SINCE: &str = "catalog/linked-since";
 const HAS_VARIANTS: &str = "catalog/link-variants";
 /// Maximum number of documents that one lookup reads from the index. More are read on demand.
 const FEW: usize = 16;
-
-pub(super) type LinkedSince = Mutex<Option<UnixSeconds>>;
-/// The graph of the most recently indexed local document, with its object root. It holds no values.
-pub(super) type NewestGraph = Mutex<Option<(ObjectRoot, Graph)>>;
 
 impl Catalog {
     /// Adds a document's links to `entry`. For a local document, returns its graph for [`Catalog::take_graph`].

@@ -32,18 +32,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cresset_interop::Formats;
+use cresset_interop::stix::graph::Graph;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::VerifiedViewCache;
-use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::catalog::Term as Hashed;
 pub use cresset_provenance::catalog::{
     CatalogScan, Change, ChangeKind, CurrentVersion, Cursor, Page, ScanDirection, TimePosition,
 };
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub(crate) use collector::ObjectIdentity;
@@ -53,15 +54,19 @@ pub use follower::{Follower, RemovedVersion};
 pub(crate) use indexing::ObjectIndexData;
 pub(crate) use origins::OriginVerificationError;
 pub use origins::TransferOrigin;
-use stored_view::StoredViewError;
+pub(crate) use partner_rosters::VERSION_STEP;
 pub use summary::{CatalogSummary, SummaryTag, UnitClassification, source_name, title};
 use terms::IndexHasher;
 pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
 pub use timeline::TimelineQuery;
 pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
-/// Increment for versions that this hub assigns. It leaves a number free for the "superseded" notice to hubs that miss the new one.
-pub(crate) const VERSION_STEP: u64 = 2;
+const ONLY_REMOVALS_CACHED_MAX: u64 = 100_000;
+
+type LinkedSince = Mutex<Option<UnixSeconds>>;
+
+/// The graph of the most recently indexed local document, with its object root. It holds no values.
+type NewestGraph = Mutex<Option<(ObjectRoot, Graph)>>;
 
 /// Which objects a scan yields. The default is all of them.
 pub type Query = cresset_provenance::catalog::CatalogQuery<SearchTerm>;
@@ -84,11 +89,11 @@ pub struct Catalog {
     is_indexing: AtomicBool,
     /// Whether all objects are known to be indexed by their words.
     has_words: AtomicBool,
-    linked_since: links::LinkedSince,
-    newest_graph: links::NewestGraph,
+    linked_since: LinkedSince,
+    newest_graph: NewestGraph,
     /// For a pair of versions, whether the second only removes values from the first.
     only_removals: moka::sync::Cache<(ObjectRef, ObjectRef), bool>,
-    origins: origins::OriginCache,
+    origins: partner_rosters::OriginCache,
     objects_opened: AtomicU64,
     summaries_read: AtomicU64,
 }
@@ -119,10 +124,10 @@ impl Catalog {
             changed,
             is_indexing: AtomicBool::new(!is_indexed),
             has_words: AtomicBool::new(is_empty),
-            linked_since: links::LinkedSince::default(),
-            newest_graph: links::NewestGraph::default(),
-            only_removals: moka::sync::Cache::new(additions::CACHED_MAX),
-            origins: origins::OriginCache::default(),
+            linked_since: LinkedSince::default(),
+            newest_graph: NewestGraph::default(),
+            only_removals: moka::sync::Cache::new(ONLY_REMOVALS_CACHED_MAX),
+            origins: partner_rosters::OriginCache::default(),
             objects_opened: AtomicU64::new(0),
             summaries_read: AtomicU64::new(0),
         }
@@ -136,42 +141,6 @@ impl Catalog {
     /// One record for each version that was published or admitted, oldest first, withdrawn ones included.
     pub fn versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
         self.store.catalog.version_history(uuid)
-    }
-
-    /// Decrypts and verifies a version. `None` if there is none.
-    pub fn open(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
-        stored_view::open(self, object)
-    }
-
-    /// Like [`Catalog::open`], but `None` also if the version is erased, lost or damaged: one such object must not stop a list.
-    pub fn open_if_readable(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoreError> {
-        match self.open(object) {
-            Ok(view) => Ok(view),
-            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
-            Err(StoredViewError::Store(error)) => Err(error),
-            Err(error) => {
-                tracing::error!(object = %object.uuid.hyphenated(), %error, "skipping a stored object that fails verification");
-                Ok(None)
-            }
-        }
-    }
-
-    /// Opens many small versions together. `admit` gets the position and summary of each record and whether it is small, and decides
-    /// whether it is opened. Versions without a stored summary, and damaged ones, are left to [`Catalog::open`].
-    pub(crate) fn open_small<T>(
-        &self,
-        records: &[&ObjectRecord],
-        mut admit: impl FnMut(usize, CatalogSummary, bool) -> Option<T>,
-    ) -> Result<Vec<(T, VerifiedView)>, StoreError> {
-        let payloads = self.store.objects.open_many(records, |number, details| {
-            let bytes = details.summary()?;
-            let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
-            self.summaries_read.fetch_add(1, Ordering::Relaxed);
-            let is_small = CatalogSummary::verified(bytes) == Some(summary::VerificationRecord::Small);
-            admit(number, summary, is_small).filter(|_| is_small)
-        })?;
-        self.objects_opened.fetch_add(payloads.len() as u64, Ordering::Relaxed);
-        Ok(payloads.into_iter().filter_map(|(it, stored)| Some((it, stored_view::read_small(&stored).ok()?))).collect())
     }
 
     /// The summary of a version. `None` if it is erased or unreadable, or has no container.

@@ -1,25 +1,24 @@
 //! Verifies the origin of an imported object. The trust anchor is the partner's consortium id in this hub's roster.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use cresset_crypto::Verifier;
 use cresset_federation::{
-    CachingVerifier, OriginError, OriginProof, Partner, PartnerLinkKind, Partners, TransferDenial, VerifiedOrigin,
+    OriginError, OriginProof, Partner, PartnerLinkKind, Partners, TransferDenial, VerifiedOrigin,
 };
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef};
-use parking_lot::Mutex;
+use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::partner_rosters::CachedPartnerChain;
 use super::{Catalog, partner_rosters};
 use crate::membership::MembershipSnapshot;
 
@@ -28,20 +27,6 @@ const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
 
 /// Placeholder country for an unverified origin. ISO 3166 never assigns this code.
 const UNKNOWN_COUNTRY: &str = "ZZ";
-
-/// Caches the verification state that all objects from one partner share.
-#[derive(Default)]
-pub(super) struct OriginCache {
-    partners: Mutex<Option<(RosterDigest, Partners)>>,
-    chains: Mutex<BTreeMap<ConsortiumId, CachedPartnerChain>>,
-    verifier: CachingVerifier,
-}
-
-/// A partner's roster chain and the object it was read from. `chain` is `None` if verification failed.
-struct CachedPartnerChain {
-    from: ObjectRef,
-    chain: Option<Arc<RosterChain>>,
-}
 
 /// Why an origin is not verified.
 #[derive(Debug, Error)]

@@ -1,22 +1,43 @@
 //! The object format in which an importing hub distributes a partner's roster chain (`protocol-spec/18-transfers.md`).
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_federation::{CachingVerifier, Partners};
 use cresset_interop::{Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, fields};
 use cresset_protocol::domain::NATIVE;
-use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::objects::ObjectRef;
 use data_encoding::BASE64;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
-
-use super::VERSION_STEP;
 
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.cresset.partner-rosters+json";
 const CONSORTIUM: &str = "consortium";
 const ROSTERS: &str = "rosters";
+
+/// Increment for versions that this hub assigns. It leaves a number free for the "superseded" notice to hubs that miss the new one.
+pub(crate) const VERSION_STEP: u64 = 2;
+
+/// Caches the verification state that all objects from one partner share.
+#[derive(Default)]
+pub(super) struct OriginCache {
+    pub(super) partners: Mutex<Option<(RosterDigest, Partners)>>,
+    pub(super) chains: Mutex<BTreeMap<ConsortiumId, CachedPartnerChain>>,
+    pub(super) verifier: CachingVerifier,
+}
+
+/// A partner's roster chain and the object it was read from. `chain` is `None` if verification failed.
+pub(super) struct CachedPartnerChain {
+    pub(super) from: ObjectRef,
+    pub(super) chain: Option<Arc<RosterChain>>,
+}
 
 /// The format of partner roster objects, which only hubs create.
 pub(crate) struct PartnerRosters;

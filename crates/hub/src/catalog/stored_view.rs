@@ -9,11 +9,11 @@ use cresset_protocol::object::proven::{VerifiedViewCache, ViewDigest};
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use minicbor::{Decoder, Encoder};
 use thiserror::Error;
 
-use super::summary::VerificationRecord;
+use super::summary::{self, VerificationRecord};
 use super::{Catalog, CatalogSummary};
 use crate::error::ServiceError;
 
@@ -140,5 +140,43 @@ impl From<StoredViewError> for ServiceError {
             StoredViewError::Store(error) => error.into(),
             error => Self::integrity(format!("a stored object does not verify: {error}")),
         }
+    }
+}
+
+impl Catalog {
+    /// Decrypts and verifies a version. `None` if there is none.
+    pub fn open(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
+        open(self, object)
+    }
+
+    /// Like [`Catalog::open`], but `None` also if the version is erased, lost or damaged: one such object must not stop a list.
+    pub fn open_if_readable(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoreError> {
+        match self.open(object) {
+            Ok(view) => Ok(view),
+            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
+            Err(StoredViewError::Store(error)) => Err(error),
+            Err(error) => {
+                tracing::error!(object = %object.uuid.hyphenated(), %error, "skipping a stored object that fails verification");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Opens many small versions together. `admit` gets the position and summary of each record and whether it is small, and decides
+    /// whether it is opened. Versions without a stored summary, and damaged ones, are left to [`Catalog::open`].
+    pub(crate) fn open_small<T>(
+        &self,
+        records: &[&ObjectRecord],
+        mut admit: impl FnMut(usize, CatalogSummary, bool) -> Option<T>,
+    ) -> Result<Vec<(T, VerifiedView)>, StoreError> {
+        let payloads = self.store.objects.open_many(records, |number, details| {
+            let bytes = details.summary()?;
+            let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
+            self.summaries_read.fetch_add(1, Ordering::Relaxed);
+            let is_small = CatalogSummary::verified(bytes) == Some(summary::VerificationRecord::Small);
+            admit(number, summary, is_small).filter(|_| is_small)
+        })?;
+        self.objects_opened.fetch_add(payloads.len() as u64, Ordering::Relaxed);
+        Ok(payloads.into_iter().filter_map(|(it, stored)| Some((it, read_small(&stored).ok()?))).collect())
     }
 }

@@ -1,10 +1,11 @@
 //! Tests ingest on a whole node, with hand-built envelopes of another hub.
 
 use std::io::Read;
+use std::sync::atomic::Ordering;
 
 use cresset_crypto::envelope::{AudienceKey, EnvelopeDraft, encrypt_for_audience};
 use cresset_protocol::envelope::RelayScope;
-use cresset_protocol::ids::GrantSerial;
+use cresset_protocol::ids::{GrantSerial, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
@@ -12,6 +13,7 @@ use cresset_protocol::sync::envelope_queue::{EnvelopeQueue, QueueInput};
 use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::fsck::{FsckOptions, StorePart};
 use cresset_provenance::keys::AudienceKeyInfo;
+use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
 use super::*;
 use crate::startup::fixture::{TestHub, view_of};

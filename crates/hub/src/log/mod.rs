@@ -12,6 +12,7 @@ pub mod proofs;
 pub mod read_only;
 pub mod records;
 pub mod relay;
+mod signing_status;
 pub mod status;
 pub mod two_person;
 pub mod urgency;

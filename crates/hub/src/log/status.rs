@@ -1,14 +1,13 @@
 //! The status of the local log, and why it is not signing.
 
-use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use cresset_protocol::ids::{HubId, TreeSize, UnixSeconds};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::sync::Notify;
 
-use super::LocalLog;
+pub use crate::log::signing_status::{SigningStatus, signing};
 use crate::log::two_person::TwoPersonRule;
 
 /// What prevents appending to the local log, apart from the writer's start-up check.
@@ -95,79 +94,6 @@ impl LogState {
     pub fn set(&self, standing: LogStatus) {
         *self.standing.lock() = standing;
     }
-}
-
-/// Whether the local log is being signed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum SigningStatus {
-    /// Signing works normally.
-    Open,
-    /// Why publishes wait, and what to do.
-    #[serde(untagged)]
-    Stopped(String),
-}
-
-impl fmt::Display for SigningStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if let Self::Stopped(reason) = self { reason } else { "open" })
-    }
-}
-
-/// Whether the hub is currently signing checkpoints of its log and, if not, why.
-pub fn signing(local: &LocalLog) -> SigningStatus {
-    if let Some(leaving) = local.leaving.order() {
-        let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
-        return SigningStatus::Stopped(reason);
-    }
-    let writer = local.writer.status();
-    let domain = |hub: &HubId| {
-        let roster = local.membership.snapshot().roster.clone();
-        roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone())
-    };
-    SigningStatus::Stopped(match local.state.standing() {
-        LogStatus::PullingBack { held, of, trouble } => {
-            let trouble = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
-            format!("closed: this disk was restored; {held} of {of} leaves are back from peers{trouble}")
-        }
-        LogStatus::Diverged { hub, size } => format!(
-            "closed: {} holds another history of this log at size {size}; this log needs a new generation (see the recovery \
-             guide)",
-            domain(&hub)
-        ),
-        LogStatus::Ending => {
-            "closed: the next generation of this log was requested, and begins once the officers list it".to_owned()
-        }
-        LogStatus::Elsewhere => {
-            "closed: another node is connected with this hub's keys; this node resumes when the other one stops"
-                .to_owned()
-        }
-        LogStatus::SecondNode { size } => format!(
-            "closed: another node signed this log with the same keys (size {size}); stop one of them, then restart this one"
-        ),
-        LogStatus::Unaccounted { size } => {
-            let waiting = local.state.operators.waiting(local.now());
-            let waiting =
-                waiting.map(|word| format!(" (user {} has confirmed: {})", word.uid, word.reason)).unwrap_or_default();
-            format!(
-                "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
-                 let two users say with `cresset gate open` that it was never released{waiting}"
-            )
-        }
-        LogStatus::Writer if writer.halted && matches!(local.store.logs.frozen_at(&local.id), Ok(Some(_))) => {
-            "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
-                .to_owned()
-        }
-        LogStatus::Writer if writer.halted => "halted: another process has changed the anti-rollback fence".to_owned(),
-        LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
-        LogStatus::Writer => match local.state.operators.waiting(local.now()) {
-            Some(word) => format!(
-                "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
-                word.uid, word.reason
-            ),
-            None => "closed: asking peers for the newest head of this log".to_owned(),
-        },
-    })
 }
 
 /// The result of fetching the envelopes of recovered leaves.

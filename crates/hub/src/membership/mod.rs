@@ -6,6 +6,7 @@ mod block;
 pub mod first_contact;
 pub mod portions;
 pub mod revocation;
+mod revocation_import;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,11 +1,18 @@
 //! Which policy bundles should be in force, and the engine that they make.
 
+use std::sync::Arc;
+
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
 use cresset_protocol::ids::{LogId, PolicyDigest};
 use cresset_provenance::{Store, StoreError};
+use parking_lot::{Mutex, RwLock};
 
 use super::history::{self, LogGenerations, LoggedPolicyChange, stored};
+use super::{ActivePolicy, PolicyService};
+use crate::config::SecondPersonRule;
+use crate::log::LocalLog;
+use crate::log::two_person::TwoPersonRule;
 use crate::membership::Membership;
 use crate::policy::error::PolicyError;
 
@@ -124,4 +131,50 @@ pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
         }
     }
     Ok(())
+}
+
+impl PolicyService {
+    /// Starts with the last policy in force. An error blocks releases, not the start, so the hub still receives.
+    pub fn open(local: Arc<LocalLog>, second_person: SecondPersonRule) -> Result<Self, EngineError> {
+        let store = &local.store;
+        let log = &local.id;
+        let membership = &local.membership;
+        let wanted = || {
+            let selection = wanted(store, log, membership)?;
+            let engine = selection.engine()?;
+            let fault = (!is_logged(store, log, &engine)?).then_some(PolicyError::NotLogged);
+            Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium(), fault })
+        };
+        let in_force = wanted().or_else(|fault: PolicyError| {
+            tracing::error!(%fault, "cannot apply the required policy");
+            let (engine, consortium) = last_usable(store, log)?;
+            Ok::<_, EngineError>(ActivePolicy { engine: Arc::new(engine), consortium, fault: Some(fault) })
+        })?;
+        Ok(Self {
+            second_person,
+            store: store.clone(),
+            membership: membership.clone(),
+            log: local,
+            in_force: RwLock::new(in_force),
+            turn: RwLock::default(),
+            change: Mutex::default(),
+            operators: TwoPersonRule::default(),
+            reloaded: Mutex::default(),
+        })
+    }
+
+    /// In a read-only process, loads the policy that the writer has put in force. After an error nothing may be served.
+    pub fn reload(&self) -> Result<(), PolicyError> {
+        let mut reloaded = self.reloaded.lock();
+        let (size, has_changed) = history::changed_since(&self.store, &self.log.id, reloaded.take())?;
+        if has_changed {
+            let selection = wanted(&self.store, &self.log.id, &self.membership)?;
+            if !selection.is(self.current().bundles()) {
+                let engine = Arc::new(selection.engine()?);
+                *self.in_force.write() = ActivePolicy { engine, consortium: selection.consortium(), fault: None };
+            }
+        }
+        *reloaded = Some(size);
+        Ok(())
+    }
 }

@@ -92,7 +92,7 @@ pub(super) fn forecast(
     if !related::applies_to(service.format(order.media_type.as_deref())) {
         return Ok(Vec::new());
     }
-    let mut affected = related::forecast(service, native, plans)?;
+    let mut affected = super::forecast::forecast(service, native, plans)?;
     if !is_confirmed {
         unconfirmed::flag(&mut affected);
     }
@@ -195,7 +195,7 @@ fn at_once(
     order: &PublishParameters,
 ) -> Result<PublishResponse, ServiceError> {
     // Store the review cases first, so that a crash loses none.
-    let settled = publish::open_review_cases(service, &request.native.bytes(), &plans, order, request.publisher)?;
+    let settled = returning::open_review_cases(service, &request.native.bytes(), &plans, order, request.publisher)?;
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
         let holds = hold::list(service).map_err(ServiceError::internal)?;

@@ -11,7 +11,8 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::queues::QueueNumber;
 
 use super::hold::{HeldPublish, HoldError};
-use super::{PublishError, Publisher, hold, intake, read, read_one};
+use super::reading::read;
+use super::{PublishError, Publisher, hold, intake, read_one};
 use crate::catalog::stored_view::StoredViewError;
 use crate::catalog::{ownership, stored_view};
 use crate::log::halt::ReleaseHaltReason;

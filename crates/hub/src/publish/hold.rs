@@ -14,13 +14,13 @@ use cresset_provenance::StoreError;
 use cresset_provenance::large::NewPayload;
 use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 use thiserror::Error;
-use tokio::sync::Notify;
 
+pub use super::HoldCoordinator;
 use super::again::plan_held;
 use super::limits::HOLDS_MAX;
-use super::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute};
+use super::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute, returning};
 use crate::error::ServiceError;
 use crate::log::is_kept;
 
@@ -57,15 +57,6 @@ pub struct HeldPublish {
     /// Why it was not released. It is not retried.
     #[n(6)]
     pub refused: Option<String>,
-}
-
-/// State shared by the release task and cancellation.
-#[derive(Debug, Default)]
-pub struct HoldCoordinator {
-    /// Held during a release, which then cannot be cancelled.
-    turn: Mutex<()>,
-    /// Notified when a publish is put on hold.
-    changed: Notify,
 }
 
 /// Puts a planned document on hold.
@@ -260,7 +251,7 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
     let (mut plans, order) = plan_held(service, native, &approved).map_err(fault)?;
     super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
     // Update review cases only at release, because a cancelled publish must not open or close any.
-    let settled = super::open_review_cases(service, native, &plans, &order, held.publisher).map_err(fault)?;
+    let settled = returning::open_review_cases(service, native, &plans, &order, held.publisher).map_err(fault)?;
     for outcome in execute(service, plans, &order) {
         match outcome {
             ExecutionOutcome::Published(published) if is_kept(&published.answer) => {}

@@ -13,6 +13,7 @@ pub(crate) mod eraser;
 mod error;
 pub mod file;
 mod follow_up;
+mod forecast;
 mod gateways;
 pub mod history;
 pub mod hold;
@@ -24,9 +25,12 @@ mod marks;
 mod matchable;
 mod minted;
 pub(crate) mod narrowing;
+mod next_version;
 mod numbering;
 mod obstacle;
 mod owners;
+mod planning;
+mod reading;
 pub(crate) mod redaction;
 mod related;
 pub mod report;
@@ -43,47 +47,98 @@ mod supersede;
 pub mod unconfirmed;
 mod under_way;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_interop::{Format, ParseError, ParsedObject, Warning};
+use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::detectors::Detectors;
-use cresset_policy::plan::ReleaseOrigin;
-use cresset_policy::{Engine, Interventions, Lane, Overrides, Recipient, ReleasePlan, plan_release_in};
-use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
+use cresset_policy::{Interventions, MarkingClass, Overrides, ReleasePlan};
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
-use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::proven::ViewDigest;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::{AppendResponse, Store};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
-use self::derived::Derivation;
-use self::hold::HoldCoordinator;
 use crate::benign::BenignValueService;
 use crate::catalog::Catalog;
+use crate::catalog::lineage::LineageSource;
 use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
+use crate::membership::Membership;
 use crate::membership::first_contact::FirstContactCheck;
-use crate::membership::{Membership, MembershipSnapshot};
-use crate::order::PublishParameters;
 use crate::policy::PolicyService;
+use crate::review::ReviewQueue;
 use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
-use crate::review::{RememberedAnswers, ReviewCandidate, ReviewQueue};
 use crate::suppression::{SuppressionMatch, SuppressionService};
-use crate::{parallel, review};
 
+pub use self::planning::{plan, plan_as_marked, recipients};
+pub use self::reading::{read_one, read_with_warnings};
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
 pub use document::PublishDocument;
 pub use error::{InputError, InputErrorKind, PublishError};
 pub use gateways::KnownVersion;
-pub use obstacle::ReleaseObstacle;
 pub use owners::OwnershipClaim;
 pub use republish::MarkingAnswers;
 pub use rounds::execute;
 pub(crate) use rounds::{check_quality, check_second_person};
 pub(crate) use supersede::preview;
 pub use under_way::{ObjectLockGuard, ObjectLocks};
+
+/// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
+pub(crate) struct ForeignView {
+    pub(crate) view: VerifiedView,
+    payload: Vec<u8>,
+    /// Digest of the share and payload.
+    digest: ViewDigest,
+    /// Whether this hub serves exactly this view already.
+    pub(crate) is_stored: bool,
+    /// Number of withdrawn local copies of this version. It makes a re-import after a withdrawal count as a new publish.
+    pub(crate) withdrawn_copies: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Derivation {
+    None,
+    /// The object is derived from these sources, and satisfies their restrictions.
+    From(Arc<BTreeSet<LineageSource>>),
+    /// The object is rejected because of an inherited input. Other objects in its document are unaffected.
+    Refused(InputError),
+}
+
+/// Sources that are not withdrawn, and the markings that they require of a derived object.
+#[derive(Default)]
+struct ValidatedSources {
+    sources: BTreeSet<LineageSource>,
+    /// Each distinct marking, with the first input that has it.
+    floors: BTreeMap<MarkingClass, ObjectUuid>,
+}
+
+/// Why no other hub gets any part of an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReleaseObstacle {
+    /// The reason, as a clause without a full stop.
+    pub reason: String,
+    /// A suggested command, with the placeholders `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT`.
+    pub command: Option<String>,
+    /// The MISP distribution level that prevents the release, if the operator can override it.
+    pub distribution: Option<u8>,
+    /// The TLP of its tags.
+    pub stated: Option<Tlp>,
+}
+
+/// State shared by the release task and cancellation.
+#[derive(Debug, Default)]
+pub struct HoldCoordinator {
+    /// Held during a release, which then cannot be cancelled.
+    turn: Mutex<()>,
+    /// Notified when a publish is put on hold.
+    changed: Notify,
+}
 
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {
@@ -143,7 +198,7 @@ pub struct PlannedPublish {
     /// The seed of its attribute tree, if this version was published before and is no longer stored.
     pub seed: Option<AttributeSeed>,
     /// The imported view, if the object came by transfer.
-    pub(crate) foreign: Option<Arc<imported::ForeignView>>,
+    pub(crate) foreign: Option<Arc<ForeignView>>,
     /// Why it releases nothing, if it was planned from a document.
     pub(crate) obstacle: Option<ReleaseObstacle>,
     /// Set if the object must be rejected because it contains erased or withdrawn content.
@@ -218,215 +273,4 @@ pub struct PublishedViewLeaf {
     pub position: usize,
     /// Bytes of the envelope.
     pub bytes: u64,
-}
-
-/// Parses a document and marks its objects by their labels, source defaults, restriction hints in text, and the detectors.
-///
-/// Detectors split units, so unit numbers always refer to the result of this function.
-fn read(
-    service: &Publisher,
-    engine: &Engine,
-    format: &(dyn Format + Sync),
-    native: &[u8],
-) -> Result<Vec<ParsedObject>, PublishError> {
-    if related::applies_to(format) {
-        return related::read(service, engine, native, &[]);
-    }
-    let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let marked = parallel::PUBLISH.map(RememberedAnswers::beside(&service.store, objects)?, |(mut parsed, answers)| {
-        marks::apply_labels(engine, format, &answers, &mut parsed)?;
-        marks::apply_detectors(service, format, &answers, &mut parsed)?;
-        Ok(parsed)
-    });
-    let restrict = |parsed: Result<ParsedObject, PublishError>| {
-        let mut parsed = parsed?;
-        format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
-        Ok(parsed)
-    };
-    marked.into_iter().map(restrict).collect()
-}
-
-/// Parses a single-object document and marks it as a release would now.
-pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
-    Ok(read_with_warnings(service, format, native)?.object)
-}
-
-/// Like [`read_one`], and also returns the warnings.
-pub fn read_with_warnings(
-    service: &Publisher,
-    format: &(dyn Format + Sync),
-    native: &[u8],
-) -> Result<ParsedObject, PublishError> {
-    let mut objects = read(service, &service.policy.current(), format, native)?;
-    match (objects.pop(), objects.len()) {
-        (Some(one), 0) => Ok(one),
-        (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),
-    }
-}
-
-/// Parses a document and plans each object in it.
-pub fn plan(
-    service: &Publisher,
-    native: &[u8],
-    order: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, PublishError> {
-    let snapshot = service.membership.snapshot();
-    let engine = service.policy.for_release(&snapshot)?;
-    plan_document(service, &snapshot, &engine, native, order)
-}
-
-/// Plans a document with the given policy engine. Only dry runs may pass an engine other than the active one.
-fn plan_document(
-    service: &Publisher,
-    snapshot: &MembershipSnapshot,
-    engine: &Engine,
-    native: &[u8],
-    order: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, PublishError> {
-    let objects = read(service, engine, service.format(order.media_type.as_deref()), native)?;
-    plan_objects(service, snapshot, engine, native, objects, order)
-}
-
-fn plan_objects(
-    service: &Publisher,
-    snapshot: &MembershipSnapshot,
-    engine: &Engine,
-    native: &[u8],
-    mut objects: Vec<ParsedObject>,
-    order: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, PublishError> {
-    let format = service.format(order.media_type.as_deref());
-    objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
-    for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, order)) {
-        matchable::mark(&mut parsed.object)?;
-    }
-    let mut plans = plan_under(service, snapshot, engine, objects, order)?;
-    let schema = format.schema();
-    let guard = service.benign.guard();
-    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
-        planned.quality = service.checks.examine(&guard, schema, &planned.parsed.object, &planned.plan);
-    });
-    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        let events = plans.iter_mut().zip(format.summarise(native)?);
-        for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
-            let obstacle = obstacle::of(planned, &event, order);
-            let is_matchable = matchable::is_asked(&planned.parsed.object, order);
-            // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
-            planned.obstacle =
-                Some(ReleaseObstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });
-            // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
-            planned.keep_at_home = is_matchable || related::applies_to(format);
-        }
-    }
-    Ok(plans)
-}
-
-/// Plans an object that was marked before, as it is, under the roster and policy in force.
-pub fn plan_as_marked(
-    service: &Publisher,
-    object: ParsedObject,
-    order: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, PublishError> {
-    let snapshot = service.membership.snapshot();
-    let engine = service.policy.for_release(&snapshot)?;
-    plan_under(service, &snapshot, &engine, vec![object], order)
-}
-
-fn plan_under(
-    service: &Publisher,
-    snapshot: &MembershipSnapshot,
-    engine: &Engine,
-    objects: Vec<ParsedObject>,
-    order: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, PublishError> {
-    let planner = Planner::new(service, snapshot, engine, order)?;
-    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan(parsed, order));
-    let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
-    derived::attach(service, &mut plans, order.derived_from.as_deref())?;
-    Ok(plans)
-}
-
-struct Planner<'a> {
-    service: &'a Publisher,
-    engine: &'a Engine,
-    roster: RosterDigest,
-    recipients: Vec<Recipient>,
-    origin: ReleaseOrigin,
-}
-
-impl<'a> Planner<'a> {
-    fn new(
-        service: &'a Publisher,
-        snapshot: &MembershipSnapshot,
-        engine: &'a Engine,
-        order: &PublishParameters,
-    ) -> Result<Self, PublishError> {
-        let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
-        if order.urgent {
-            service.log.urgency.note();
-        }
-        let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
-        let origin = ReleaseOrigin { hub: service.me, country: own.country, now: service.log.now(), lane };
-        let recipients = recipients(snapshot, &service.me);
-        Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
-    }
-
-    fn plan(&self, mut parsed: ParsedObject, order: &PublishParameters) -> Result<PlannedPublish, PublishError> {
-        let Self { service, engine, roster, recipients, origin } = self;
-        let schema = service.catalog.formats.schema(&parsed.object.media_type);
-        let plan = plan_release_in(schema, engine, &parsed.object, recipients, &order.addressing, origin)?;
-        let amended = order.amendments.get(&(plan.object, plan.version));
-        parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
-        Ok(PlannedPublish {
-            roster: *roster,
-            parsed,
-            plan,
-            overrides: amended.and_then(|amended| amended.overrides),
-            quality: QualityFindings::default(),
-            seed: None,
-            foreign: None,
-            obstacle: None,
-            suppressed: None,
-            derivation: Derivation::None,
-            keep_at_home: false,
-            earlier: Vec::new(),
-        })
-    }
-}
-
-/// Every hub that could be a recipient, as policy sees it.
-pub fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<Recipient> {
-    let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != *me);
-    others
-        .map(|hub| Recipient {
-            hub: hub.id,
-            country: hub.country,
-            jurisdiction: hub.jurisdiction,
-            domain: hub.domain.clone(),
-            status: snapshot.status(hub),
-            roles: hub.roles.clone(),
-            groups: snapshot.groups_of(hub),
-            pq: hub.pq,
-            refused_by: snapshot.groups_refusing(hub),
-        })
-        .collect()
-}
-
-/// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.
-fn open_review_cases(
-    service: &Publisher,
-    native: &[u8],
-    plans: &[PlannedPublish],
-    order: &PublishParameters,
-    user: Option<u32>,
-) -> Result<review::ResolvedCases, PublishError> {
-    // The queue must not keep what was erased or withdrawn.
-    let candidates = plans.iter().filter(|planned| returning::check(planned).is_ok()).map(|planned| ReviewCandidate {
-        format: service.format(Some(&planned.parsed.object.media_type)),
-        object: &planned.parsed.object,
-        plan: &planned.plan,
-        overrides: planned.overrides,
-        distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
-    });
-    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), order, user)?)
 }

@@ -6,7 +6,7 @@ use cresset_interop::Warning;
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_protocol::object::marking::Tlp;
 
-use super::PlannedPublish;
+use super::{PlannedPublish, ReleaseObstacle};
 use crate::order::{PublishParameters, distribution_words};
 use crate::review::open_signs;
 
@@ -20,19 +20,6 @@ const HANDLING_RULES: [&str; 7] = [
     "look-alike-label",
     "unknown-label",
 ];
-
-/// Why no other hub gets any part of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReleaseObstacle {
-    /// The reason, as a clause without a full stop.
-    pub reason: String,
-    /// A suggested command, with the placeholders `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT`.
-    pub command: Option<String>,
-    /// The MISP distribution level that prevents the release, if the operator can override it.
-    pub distribution: Option<u8>,
-    /// The TLP of its tags.
-    pub stated: Option<Tlp>,
-}
 
 /// Explains a plan that releases nothing.
 pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &PublishParameters) -> ReleaseObstacle {

@@ -8,7 +8,7 @@ use cresset_provenance::queues::{Queue, QueueNumber};
 use super::dispatch::{self, PublishMode, ReleaseRequest};
 use super::hold::HeldPublish;
 use super::intake::{self, IntakeOptions};
-use super::{PublishError, Publisher, plan};
+use super::{PublishError, Publisher, plan, returning};
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
 use crate::order::{PublishParameters, destroy_by_of};
@@ -59,6 +59,6 @@ pub(crate) fn review_case(
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
     // Remove the old case after all checks, but before the new one is opened, which would otherwise count as a duplicate.
     service.store.queues.remove(Queue::Review, &[number])?;
-    let settled = super::open_review_cases(service, &native, &plans, &order, operator)?;
+    let settled = returning::open_review_cases(service, &native, &plans, &order, operator)?;
     Ok(settled.clear(&service.review, &BTreeSet::new())?)
 }

@@ -8,6 +8,8 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
 use super::{PlannedPublish, PublishError, Publisher, numbering};
+use crate::order::PublishParameters;
+use crate::review::{self, ReviewCandidate};
 use crate::suppression::{ScreeningContext, SuppressionMatch};
 
 /// Key prefix for local objects whose served version is less restricted than a rejected newer one.
@@ -103,4 +105,23 @@ fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, 
         is_stated && before.is_some_and(|before| *before < unit.marking.tlp) && !erased.is_in_unit(&unit)
     });
     Ok(is_stricter.then_some(served.object.version.0))
+}
+
+/// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.
+pub(super) fn open_review_cases(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[PlannedPublish],
+    order: &PublishParameters,
+    user: Option<u32>,
+) -> Result<review::ResolvedCases, PublishError> {
+    // The queue must not keep what was erased or withdrawn.
+    let candidates = plans.iter().filter(|planned| check(planned).is_ok()).map(|planned| ReviewCandidate {
+        format: service.format(Some(&planned.parsed.object.media_type)),
+        object: &planned.parsed.object,
+        plan: &planned.plan,
+        overrides: planned.overrides,
+        distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
+    });
+    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), order, user)?)
 }

@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 
 use super::dispatch::{PublishCaller, forecast, release, release_for};
 pub use super::dispatch::{PublishMode, ReleaseRequest};
-use super::{PublishDocument, Publisher, affected, derived, destroy_by, related, republish, returning};
+use super::{PublishDocument, Publisher, affected, derived, destroy_by, planning, related, republish, returning};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::policy::national;
@@ -140,7 +140,7 @@ impl Publisher {
     ) -> Result<PublishResponse, ServiceError> {
         self.blocking(move |service| {
             let engine = national::try_out(&service.policy, &policies)?;
-            let plans = publish::plan_document(service, &service.membership.snapshot(), &engine, &native, &order)?;
+            let plans = planning::plan_document(service, &service.membership.snapshot(), &engine, &native, &order)?;
             let objects = plans.iter().map(|planned| plan_answer(&engine, planned)).collect();
             Ok(PublishResponse { objects, plan: None, hold: None })
         })

@@ -16,8 +16,7 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 
-use super::derived::Derivation;
-use super::{EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
+use super::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
 use crate::catalog::has_purpose;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::PublishParameters;

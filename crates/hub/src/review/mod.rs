@@ -1,6 +1,7 @@
 //! The review queue: held objects from other hubs, and local units that need a label or identifier role. Each case has a deadline.
 
 mod answer;
+mod local_case;
 pub mod not_taken;
 mod own;
 pub mod quality;
@@ -22,7 +23,8 @@ use crate::log::LocalLog;
 use crate::review::not_taken::NotAcceptedReason;
 
 pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, answer, open_signs};
-pub use own::{LocalReviewCase, OpenCaseError, ReviewCandidate, note, settle};
+pub use local_case::LocalReviewCase;
+pub use own::{OpenCaseError, ReviewCandidate, note, settle};
 pub(crate) use own::{ResolvedCases, is_settled, open_number};
 pub use remembered::RememberedAnswers;
 pub use report::{HeldByRule, SourceBacklog, by_source};

@@ -6,85 +6,18 @@ use cresset_interop::{Format, ParseError};
 use cresset_policy::{Overrides, ReleasePlan};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
+use cresset_protocol::object::marking::{HeldReason, Marking};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
-use minicbor::{Decode, Encode};
 
+use super::local_case::{DISTRIBUTION, LocalReviewCase, RuleQuestion};
 use super::{CASES_MAX, ReviewQueue, ReviewQueueCase};
 use crate::catalog::ownership::accepted_versions;
 use crate::catalog::{source_name, title};
 use crate::order::{PublishParameters, distribution_words};
 
-/// Pseudo rule id for the question about a MISP distribution level.
-const DISTRIBUTION: &str = "misp-distribution";
 const PREFETCHED: usize = 1_024;
-
-/// A local object with open questions. Its document is stored separately.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct LocalReviewCase {
-    /// The object.
-    #[n(0)]
-    pub uuid: ObjectUuid,
-    /// Its version.
-    #[n(1)]
-    pub version: ObjectVersion,
-    /// Its title.
-    #[n(2)]
-    pub title: String,
-    /// The organisation that created the object and can answer. Empty if the document does not say.
-    #[n(3)]
-    pub source: String,
-    /// The open questions.
-    #[n(4)]
-    pub questions: Vec<RuleQuestion>,
-    /// To whom it was published.
-    #[n(5)]
-    pub order: PublishParameters,
-    /// When the review case was opened; later versions do not reset it.
-    #[n(6)]
-    pub since: UnixSeconds,
-    /// What the operator has overridden in the document so far.
-    #[n(7)]
-    pub overrides: Option<Overrides>,
-}
-
-/// A review question that a policy rule raises about some units.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct RuleQuestion {
-    /// The rule's id.
-    #[n(0)]
-    pub rule: String,
-    /// The rule's text.
-    #[n(1)]
-    pub words: String,
-    /// Indices of the units.
-    #[n(2)]
-    pub units: Vec<u32>,
-}
-
-impl LocalReviewCase {
-    /// Whether the review case is an operator's file that is held because of its MISP distribution.
-    pub fn asks_distribution(&self) -> bool {
-        self.questions.iter().any(|question| question.rule == DISTRIBUTION)
-    }
-
-    /// The units that any question refers to.
-    pub fn units(&self) -> BTreeSet<u32> {
-        self.questions.iter().flat_map(|question| &question.units).copied().collect()
-    }
-
-    /// The units with an unknown identifier role.
-    pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
-        let asked = self.units();
-        let unknown = Some(IdentifierRole::Unknown);
-        let open = object.units.numbered(&asked).filter(|(_, unit)| unit.marking.identifier_role == unknown);
-        open.map(|(position, _)| position).collect()
-    }
-}
 
 /// Records that a version has been reviewed, since a feed may deliver it again.
 pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {

@@ -103,9 +103,9 @@ pub struct HeldByRule {
 mod tests {
     use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
-    use super::super::own::RuleQuestion;
     use super::*;
     use crate::order::PublishParameters;
+    use crate::review::local_case::RuleQuestion;
 
     fn case(n: u8, source: &str, units: &[u32]) -> LocalReviewCase {
         let question = RuleQuestion {

@@ -10,6 +10,7 @@ mod summary;
 mod tests;
 mod visible;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::sightings;
@@ -29,6 +30,14 @@ pub use summary::LatestSightingTimes;
 pub(crate) use summary::compact;
 pub use visible::VisibleSighting;
 
+/// The objects that have a false-positive or expiry sighting by an account, and the position in the store's sighting changes up to which
+/// that is known.
+#[derive(Default)]
+struct DisputedObjectCache {
+    position: Option<u64>,
+    objects: BTreeSet<ObjectUuid>,
+}
+
 /// Stores and reads sightings, and forwards them to the hubs that hold the sighted attributes.
 pub struct SightingService {
     /// This hub.
@@ -41,7 +50,7 @@ pub struct SightingService {
     pub(crate) catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
-    disputed: parking_lot::Mutex<summary::DisputedObjectCache>,
+    disputed: parking_lot::Mutex<DisputedObjectCache>,
 }
 
 impl SightingService {

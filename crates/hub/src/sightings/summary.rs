@@ -6,7 +6,7 @@ use cresset_interop::sightings::SightingKind;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingService};
+use super::{DisputedObjectCache, ReportedSighting, SightingAuthority, SightingReporter, SightingService};
 use crate::access::{ObjectHandle, Principal, Reader};
 
 /// The sightings of one attribute that count for one reader: the newest of each kind in POSIX seconds, or 0.
@@ -17,14 +17,6 @@ pub struct LatestSightingTimes {
     /// Like `expired`, counts only reports by the reader's organisation or the hub's own.
     pub(crate) false_positive: u32,
     pub(crate) expired: u32,
-}
-
-/// The objects that have a false-positive or expiry sighting by an account, and the position in the store's sighting changes up to which
-/// that is known.
-#[derive(Default)]
-pub(super) struct DisputedObjectCache {
-    position: Option<u64>,
-    objects: BTreeSet<ObjectUuid>,
 }
 
 /// Converts a time to 32 bits for caching. Saturates in 2106.

@@ -1,6 +1,7 @@
 //! Builds the services of a hub from its configuration, and starts and stops their background tasks.
 
 mod credentials;
+mod error;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
 pub mod fixture;
@@ -13,17 +14,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use cresset_crypto::{RandomnessError, SelfTestError, self_test};
+use cresset_crypto::self_test;
 use cresset_interop::Formats;
+use cresset_network::NetworkHandle;
 use cresset_network::transport::Clock;
-use cresset_network::{NetworkError, NetworkHandle};
-use cresset_policy::EngineError;
 use cresset_policy::detectors::{Detectors, PseudonymKey};
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_provenance::{Store, StoreError, WriterEvent};
-use cresset_token::{KeyStore, KeyStoreError};
-use thiserror::Error;
+use cresset_provenance::{Store, WriterEvent};
+use cresset_token::KeyStore;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::benign::BenignValueService;
@@ -40,7 +39,6 @@ use crate::log::departure::DepartureState;
 use crate::log::status::LogState;
 use crate::log::urgency::UrgentWorkTracker;
 use crate::log::{LocalLog, erasures};
-use crate::membership::MembershipError;
 use crate::membership::first_contact::FirstContactCheck;
 use crate::policy::{self, PolicyService};
 use crate::publish::{Publisher, embargo, hold};
@@ -51,9 +49,9 @@ use crate::sightings::{self, SightingService};
 use crate::sites::SiteDeclarationService;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
-use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key, wrapping_key};
+use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key};
 use crate::state::folder::StateDirectory;
-use crate::state::journal::{Journal, JournalError};
+use crate::state::journal::Journal;
 use crate::state::shared_keys::StandbyKeySync;
 use crate::state::stamp::RestoreDetector;
 use crate::subject::{DataSubjectService, ErasureLedger};
@@ -68,6 +66,7 @@ use crate::sync::{
 };
 use crate::withdrawal::{self, Withdrawals};
 use credentials::HubCredentials;
+pub use error::StartError;
 
 const DAY_S: u64 = 86_400;
 /// Capacity of the channel to the announcer; the writer thread blocks when it is full.
@@ -447,39 +446,4 @@ async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
             Err(error) => tracing::error!(%error, "old envelopes cannot be dropped"),
         }
     }
-}
-
-/// Why a node does not start.
-#[derive(Debug, Error)]
-pub enum StartError {
-    /// A cryptographic self-test failed.
-    #[error(transparent)]
-    SelfTest(#[from] SelfTestError),
-    /// A data directory error.
-    #[error(transparent)]
-    DataDir(#[from] DataDirError),
-    /// The journal cannot be read or written.
-    #[error(transparent)]
-    Journal(#[from] JournalError),
-    /// A key store error.
-    #[error(transparent)]
-    KeyStore(#[from] KeyStoreError),
-    /// The membership cannot be loaded.
-    #[error(transparent)]
-    Membership(#[from] MembershipError),
-    /// A database error.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The network cannot be started.
-    #[error(transparent)]
-    Network(#[from] NetworkError),
-    /// The policy does not load.
-    #[error(transparent)]
-    Policy(#[from] EngineError),
-    /// The random number generator failed.
-    #[error(transparent)]
-    Randomness(#[from] RandomnessError),
-    /// The roster does not name this log's keys.
-    #[error("the roster names no keys for this hub's log now\nhint: import the roster that enrols it")]
-    LogNotListed,
 }

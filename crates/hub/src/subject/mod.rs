@@ -7,6 +7,7 @@ mod enforce;
 mod erase;
 mod find;
 mod ledger;
+mod ledger_file;
 mod queues;
 mod received;
 mod report;
@@ -19,8 +20,7 @@ use cresset_protocol::ids::ObjectUuid;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 
-pub(crate) use ledger::ErasureLedger;
-pub use queues::rest_of;
+pub use queues::{SubjectItemVisitor, rest_of};
 pub use report::{
     ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem, SubjectDataRecipient,
     SubjectEraseRequest, SubjectFindRequest, SubjectObjectMatch, SubjectSearchResults,
@@ -34,12 +34,10 @@ use crate::publish::Publisher;
 use crate::sites::SiteDeclarationService;
 pub use crate::suppression::SubjectValueMatcher;
 use crate::withdrawal::Withdrawals;
+pub(crate) use ledger_file::ErasureLedger;
 
 /// Searches that are remembered for the erasure that may follow.
 const SEARCHES_MAX: u64 = 1_024;
-
-/// A callback that receives each item containing the value, and returns whether to erase it.
-pub type SubjectItemVisitor<'a> = &'a mut dyn FnMut(SubjectDataItem) -> Result<bool, ServiceError>;
 
 /// Searches the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {

@@ -4,13 +4,16 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::Queue;
 
-use super::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::publish::eraser::{ErasureMethod, ValueEraser, is_about};
 use crate::publish::{Publisher, hold, requeue, revise};
 use crate::review::{self, ReviewQueueCase};
 use crate::sightings::{self, SightingReporter};
+
+/// A callback that receives each item containing the value, and returns whether to erase it.
+pub type SubjectItemVisitor<'a> = &'a mut dyn FnMut(SubjectDataItem) -> Result<bool, ServiceError>;
 
 pub(super) fn search(
     publisher: &Publisher,

@@ -8,7 +8,6 @@ use cresset_interop::feature::{CorrelationEffect, CorrelationFeature};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::COMMON_ABOVE;
 use super::signature::{FeatureCounts, FeatureFingerprint, FeatureKey};
 use crate::access::handle::ObjectHandle;
 use crate::access::list::VisibleObject;
@@ -17,6 +16,9 @@ use crate::catalog::{Query, SearchTerm};
 
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 256;
+
+/// A feature that occurs in more visible objects than this is ignored as common.
+pub const COMMON_ABOVE: usize = 50;
 
 pub(super) struct FeatureHolder {
     pub(super) object: VisibleObject,

@@ -13,6 +13,7 @@ use cresset_interop::benign::Guard;
 use cresset_interop::feature::CorrelationFeature;
 use cresset_provenance::StoreError;
 
+pub use self::holders::COMMON_ABOVE;
 use self::holders::{FeatureHolder, FeatureHolders};
 use self::signature::{FeatureCounts, FeatureFingerprint, FeatureKey};
 use super::list::VisibleObject;
@@ -22,8 +23,6 @@ use super::reader::{AuthorisedView, Reader};
 pub const RELATED_MAX: usize = 20;
 /// Maximum number of features looked up per object.
 pub const FEATURES_MAX: usize = 1_000;
-/// A feature that occurs in more visible objects than this is ignored as common.
-pub const COMMON_ABOVE: usize = 50;
 
 /// The result of a search for related objects.
 #[derive(Default)]

@@ -8,13 +8,11 @@ use cresset_interop::TransferScope;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
 
 use super::boundary::TransferBoundary;
 use super::decision::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
-use crate::catalog::ownership::accepted_versions;
 use crate::withdrawal::Class;
 
 pub use delivered::{DeliveredVersions, TransferDisclosure};
@@ -72,36 +70,6 @@ impl TransferReader<'_> {
         }
         examined.withdrawals = self.retractions(uuid, delivered, examined.offer.as_ref(), is_hidden)?;
         Ok(examined)
-    }
-
-    /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
-    /// have lost the record of its delivery, and it must be withdrawn if the current version is stricter.
-    pub fn possibly_delivered(
-        &self,
-        uuid: &ObjectUuid,
-        delivered: &DeliveredVersions,
-        until: UnixSeconds,
-    ) -> Result<Option<TransferDisclosure>, StoreError> {
-        let store = &self.reader.access.log.store;
-        let mut records = accepted_versions(store, uuid)?;
-        let current = records.iter().map(|record| record.object.version).max();
-        records.retain(|record| {
-            let version = Some(record.object.version);
-            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
-        });
-        records.sort_by_key(|record| (record.object.version, record.units));
-        for record in records.into_iter().rev() {
-            if store.logs.entry(&record.object.log, record.object.index).is_ok_and(|entry| entry.leaf.time > until) {
-                continue;
-            }
-            let handle = ObjectHandle::from(record);
-            let Some(grant) = self.decide(&handle)?.0.grant() else { continue };
-            let offer = TransferOffer { disclosure: TransferDisclosure::of(&handle, &grant), handle, grant };
-            if matches!(self.open(&offer)?, OpenOfferOutcome::View(_)) {
-                return Ok(Some(offer.disclosure));
-            }
-        }
-        Ok(None)
     }
 
     /// A digest of all inputs to transfer decisions, except the object and the time.

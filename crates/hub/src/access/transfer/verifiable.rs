@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::io::Read;
 
-use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::attribute_tree::AttributeTree;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
@@ -14,9 +14,10 @@ use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::{TransferOffer, TransferReader};
+use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::decision::{FieldVisibilityFilter, ReadGrant};
-use crate::catalog::ownership::release_table;
+use crate::access::handle::ObjectHandle;
+use crate::catalog::ownership::{accepted_versions, release_table};
 use crate::catalog::stored_view::{self, StoredViewError};
 
 /// A view with its salts, redacted for a transfer. Only a [`TransferReader`] creates one.
@@ -179,4 +180,36 @@ fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: FieldVisibilityFilter<'
         keep(seen.get().saturating_sub(1), unit, field)
     };
     redact_attributes(&payload, whole.share(), &numbered).ok()
+}
+
+impl TransferReader<'_> {
+    /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
+    /// have lost the record of its delivery, and it must be withdrawn if the current version is stricter.
+    pub fn possibly_delivered(
+        &self,
+        uuid: &ObjectUuid,
+        delivered: &DeliveredVersions,
+        until: UnixSeconds,
+    ) -> Result<Option<TransferDisclosure>, StoreError> {
+        let store = &self.reader.access.log.store;
+        let mut records = accepted_versions(store, uuid)?;
+        let current = records.iter().map(|record| record.object.version).max();
+        records.retain(|record| {
+            let version = Some(record.object.version);
+            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
+        });
+        records.sort_by_key(|record| (record.object.version, record.units));
+        for record in records.into_iter().rev() {
+            if store.logs.entry(&record.object.log, record.object.index).is_ok_and(|entry| entry.leaf.time > until) {
+                continue;
+            }
+            let handle = ObjectHandle::from(record);
+            let Some(grant) = self.decide(&handle)?.0.grant() else { continue };
+            let offer = TransferOffer { disclosure: TransferDisclosure::of(&handle, &grant), handle, grant };
+            if matches!(self.open(&offer)?, OpenOfferOutcome::View(_)) {
+                return Ok(Some(offer.disclosure));
+            }
+        }
+        Ok(None)
+    }
 }

@@ -5,7 +5,7 @@
 mod marking;
 mod parents;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_policy::MarkingClass;
@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::error::{InputError, InputErrorKind};
-use super::{PlannedPublish, PublishError, Publisher};
+use super::{Derivation, PlannedPublish, PublishError, Publisher, ValidatedSources};
 use crate::catalog::Catalog;
 use crate::catalog::lineage::{self, LineageSource};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
@@ -23,23 +23,6 @@ pub(crate) use marking::{container_class, lacking};
 pub(super) use parents::{parents_of_views, share_with};
 
 const PREFETCHED: usize = 1_024;
-
-#[derive(Clone, Debug)]
-pub(crate) enum Derivation {
-    None,
-    /// The object is derived from these sources, and satisfies their restrictions.
-    From(Arc<BTreeSet<LineageSource>>),
-    /// The object is rejected because of an inherited input. Other objects in its document are unaffected.
-    Refused(InputError),
-}
-
-/// Sources that are not withdrawn, and the markings that they require of a derived object.
-#[derive(Default)]
-struct ValidatedSources {
-    sources: BTreeSet<LineageSource>,
-    /// Each distinct marking, with the first input that has it.
-    floors: BTreeMap<MarkingClass, ObjectUuid>,
-}
 
 impl Derivation {
     /// The object's validated inputs; `None` if it is not derived, or was rejected.

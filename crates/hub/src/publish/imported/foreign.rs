@@ -12,7 +12,6 @@ use cresset_policy::plan::PlanError;
 use cresset_protocol::domain;
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
-use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::schema::FieldRoles;
@@ -22,22 +21,10 @@ use cresset_provenance::StoreError;
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::catalog::views::in_planned_order;
 use crate::publish::redaction::{RedactedView, has_value};
-use crate::publish::{PublishError, Publisher};
+use crate::publish::{ForeignView, PublishError, Publisher};
 
 /// Decides whether a view keeps a unit (given with its index) or one of its fields.
 type KeepPredicate<'k> = &'k dyn Fn(usize, &Unit, Option<&Attribute>) -> bool;
-
-/// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
-pub(crate) struct ForeignView {
-    pub(crate) view: VerifiedView,
-    pub(in crate::publish) payload: Vec<u8>,
-    /// Digest of the share and payload.
-    pub(in crate::publish) digest: ViewDigest,
-    /// Whether this hub serves exactly this view already.
-    pub(crate) is_stored: bool,
-    /// Number of withdrawn local copies of this version. It makes a re-import after a withdrawal count as a new publish.
-    pub(crate) withdrawn_copies: usize,
-}
 
 impl ForeignView {
     pub(super) fn read(service: &Publisher, share: &PublishShare, payload: Vec<u8>) -> Result<Self, StoredViewError> {

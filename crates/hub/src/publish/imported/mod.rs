@@ -8,30 +8,18 @@ mod sift;
 
 use std::sync::Arc;
 
-use cresset_federation::{Partner, TransferredObject};
+use cresset_federation::TransferredObject;
 use cresset_interop::ParsedObject;
-use cresset_protocol::ids::{GroupId, HubId};
-use cresset_protocol::membership::RosterChain;
 
-use super::{PlannedPublish, Planner, PublishError, Publisher, returning};
+use super::planning::Planner;
+use super::{PlannedPublish, PublishError, Publisher, returning};
 use crate::order::PublishParameters;
 use crate::parallel;
 
-pub(crate) use foreign::{ForeignView, includes};
+pub(crate) use super::ForeignView;
+pub(crate) use foreign::includes;
 pub(crate) use sift::ImportRejection;
-
-/// The sender of a transfer file.
-#[derive(Clone, Copy)]
-pub struct ImportSource<'a> {
-    /// This hub's roster entry for the partner.
-    pub partner: &'a Partner,
-    /// The partner's roster chain, including updates from this file.
-    pub chain: &'a RosterChain,
-    /// The partner's hub that wrote the file.
-    pub sender: HubId,
-    /// The group that TLP:AMBER is addressed to. Without one it stays at this hub.
-    pub amber_to: Option<GroupId>,
-}
+pub use sift::ImportSource;
 
 /// The result of importing an object. The messages contain none of its content.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,19 +5,32 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use cresset_federation::{PartnerLinkKind, TransferDenial, TransferredObject, VerifiedOrigin};
+use cresset_federation::{Partner, PartnerLinkKind, TransferDenial, TransferredObject, VerifiedOrigin};
 use cresset_interop::{Format, TransferScope};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
-use cresset_protocol::ids::Country;
-use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::ids::{Country, GroupId, HubId};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 
-use super::{ForeignView, ImportSource};
+use super::ForeignView;
 use crate::catalog::UnitClassification;
 use crate::policy::principal_of;
 use crate::publish::{PublishError, Publisher};
+
+/// The sender of a transfer file.
+#[derive(Clone, Copy)]
+pub struct ImportSource<'a> {
+    /// This hub's roster entry for the partner.
+    pub partner: &'a Partner,
+    /// The partner's roster chain, including updates from this file.
+    pub chain: &'a RosterChain,
+    /// The partner's hub that wrote the file.
+    pub sender: HubId,
+    /// The group that TLP:AMBER is addressed to. Without one it stays at this hub.
+    pub amber_to: Option<GroupId>,
+}
 
 /// Why an imported object is rejected entirely.
 pub(crate) enum ImportRejection {

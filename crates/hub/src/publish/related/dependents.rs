@@ -10,10 +10,8 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::lookup::{
-    FirstStoredAt, IdSet, OpenedStixDocument, StixDocumentHandle, StixLookup, VisitControl, is_own_stix, open,
-    with_label,
-};
+use super::cache::{IdSet, OpenedStixDocument};
+use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, is_own_stix, open, with_label};
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
 

@@ -11,7 +11,8 @@ use cresset_interop::stix::graph::{Graph, Link, LinkVariant, MarkingContext, Nod
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::lookup::{FirstStoredAt, IdSet, StixDocumentHandle, StixLookup, VisitControl, open};
+use super::cache::IdSet;
+use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
 

@@ -8,68 +8,13 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{Graph, Link, LinkVariant};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
-use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
+use super::cache::{IdSet, OpenedStixDocument};
 use super::rows;
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
-
-const CACHE_BYTES_MAX: u64 = 64 << 20;
-const ID_CACHE_BYTES_MAX: u64 = 32 << 20;
-
-pub(crate) struct OpenedStixDocument {
-    pub(crate) graph: Graph,
-    pub(crate) units: Units,
-}
-
-/// Opened documents. They are reached through live records only, and dropped when anything is withdrawn or erased.
-pub(crate) struct StixDocumentCache(moka::sync::Cache<ObjectRef, Arc<OpenedStixDocument>>);
-
-impl Default for StixDocumentCache {
-    fn default() -> Self {
-        let bytes = |_: &ObjectRef, content: &Arc<OpenedStixDocument>| {
-            (2 * content.units.octets()).try_into().unwrap_or(u32::MAX)
-        };
-        Self(moka::sync::Cache::builder().max_capacity(CACHE_BYTES_MAX).weigher(bytes).build())
-    }
-}
-
-impl StixDocumentCache {
-    pub(crate) fn clear(&self) {
-        self.0.invalidate_all();
-        self.0.run_pending_tasks();
-    }
-}
-
-/// A kind of id set cached per document, which avoids reopening the many documents that share an author or technique.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum IdSet {
-    /// [`Graph::independent_ids`].
-    Independent,
-    /// [`Graph::local_ids`].
-    Local,
-    /// [`Graph::raised_ids`].
-    Raised,
-}
-
-pub(crate) struct IdCache(moka::sync::Cache<(ObjectRef, IdSet), Arc<HashSet<ObjectUuid>>>);
-
-impl Default for IdCache {
-    fn default() -> Self {
-        let bytes = |_: &(ObjectRef, IdSet), ids: &Arc<HashSet<ObjectUuid>>| {
-            (size_of::<ObjectRef>() + ids.capacity() * size_of::<ObjectUuid>()).try_into().unwrap_or(u32::MAX)
-        };
-        Self(moka::sync::Cache::builder().max_capacity(ID_CACHE_BYTES_MAX).weigher(bytes).build())
-    }
-}
-
-impl IdCache {
-    pub(crate) fn forget(&self, object: ObjectRef) {
-        [IdSet::Independent, IdSet::Local, IdSet::Raised].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
-    }
-}
 
 /// When the first version of a document was stored, and its log index.
 pub(crate) type FirstStoredAt = (UnixSeconds, LeafIndex);

@@ -6,12 +6,11 @@
 //!
 //! Both steps use the catalog's index; no separate dependency graph is stored.
 
+pub(super) mod cache;
 pub(super) mod dependents;
-mod forecast;
 mod gather;
 mod identity;
 pub(super) mod lookup;
-pub(super) mod next;
 mod progress;
 mod resent;
 pub(super) mod rows;
@@ -26,29 +25,16 @@ use cresset_interop::{Format, ParseError, ParsedObject};
 use cresset_policy::Engine;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
-use parking_lot::Mutex;
 
-pub(super) use forecast::forecast;
+pub(crate) use cache::PropagationState;
 pub(super) use identity::separate_reused_ids;
 pub(super) use resent::renumber_resent;
 pub(super) use rows::note_self_marked;
 
-use super::{ObjectLocks, PublishError, Publisher, marks, matchable};
+use super::{PublishError, Publisher, marks, matchable};
 use crate::review::RememberedAnswers;
-use lookup::{OpenedStixDocument, StixLookup};
-
-/// In-memory state for propagating markings between STIX documents.
-#[derive(Default)]
-pub(crate) struct PropagationState {
-    pub(super) opened: lookup::StixDocumentCache,
-    pub(super) id_sets: lookup::IdCache,
-    /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
-    pub(super) progress: Mutex<progress::PropagationProgress>,
-    /// Documents whose markings are being propagated. Lock this before `marking`.
-    pub(super) spreading: ObjectLocks,
-    /// Documents that are being marked again.
-    pub(super) marking: ObjectLocks,
-}
+use cache::OpenedStixDocument;
+use lookup::StixLookup;
 
 /// Whether the documents of a format depend on each other.
 pub(super) fn applies_to(format: &dyn Format) -> bool {
@@ -92,7 +78,11 @@ pub(super) fn read(
     read_among(&mut lookup, engine, native)
 }
 
-fn read_among(lookup: &mut StixLookup<'_>, engine: &Engine, native: &[u8]) -> Result<Vec<ParsedObject>, PublishError> {
+pub(super) fn read_among(
+    lookup: &mut StixLookup<'_>,
+    engine: &Engine,
+    native: &[u8],
+) -> Result<Vec<ParsedObject>, PublishError> {
     let service = lookup.service;
     let alone = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
     let has_several = alone.len() > 1;

@@ -15,9 +15,9 @@ use crate::error::{ErrorKind, ServiceError};
 use crate::order::PublishParameters;
 use crate::publish::Publisher;
 use crate::publish::dispatch::{self, ReleaseRequest};
+use crate::publish::next_version::{self, NextVersion};
 use crate::publish::related::dependents::{self, ChangedDocument};
 use crate::publish::related::lookup::{StixLookup, VisitControl, is_own_stix};
-use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::PublishResponse;
 use crate::review;
 
@@ -151,7 +151,7 @@ fn process_propagation_queue(
                 }
                 queue.extend(is_partial.then_some((document, cause, index)));
             }
-            Err(error) if next::is_permanent(&error) => {
+            Err(error) if next_version::is_permanent(&error) => {
                 let object = document.hyphenated();
                 tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
             }

@@ -9,8 +9,8 @@ use crate::catalog::Query;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::dispatch::{self, ReleaseRequest};
+use crate::publish::next_version::{self, NextVersion};
 use crate::publish::related::lookup::StixLookup;
-use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
 
 impl Publisher {
@@ -30,7 +30,7 @@ impl Publisher {
             result.examined += 1;
             match self.reassess_one(user, &uuid, dry_run) {
                 Ok(object) => result.affected.extend(object),
-                Err(error) if next::is_permanent(&error) => {
+                Err(error) if next_version::is_permanent(&error) => {
                     result.failed.insert(uuid.hyphenated(), error.message);
                 }
                 Err(error) => return Err(error),

@@ -6,13 +6,15 @@ use cresset_interop::stix::graph::{self, Graph, MarkingChange};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::lookup::{OpenedStixDocument, StixLookup, is_own_stix, open};
+use super::history::{self, PublishedVersion};
+use super::planning::plan_objects;
+use super::related::cache::OpenedStixDocument;
+use super::related::lookup::{StixLookup, is_own_stix, open};
+use super::response::{AffectedObject, RepublishEffect};
+use super::{PlannedPublish, PublishError, Publisher, affected, plan_as_marked, preview};
 use crate::catalog::VERSION_STEP;
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{EventAmendment, PublishParameters};
-use crate::publish::history::{self, PublishedVersion};
-use crate::publish::response::{AffectedObject, RepublishEffect};
-use crate::publish::{PlannedPublish, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview};
 use crate::review;
 
 /// A version that is planned, and not published.
@@ -53,7 +55,7 @@ impl NextVersion {
         let order = next_order(service, uuid, (current, version))?;
         let snapshot = service.membership.snapshot();
         let engine = service.policy.for_release(&snapshot).map_err(PublishError::from)?;
-        let objects = super::read_among(lookup, &engine, &native)?;
+        let objects = super::related::read_among(lookup, &engine, &native)?;
         let planned = plan_objects(service, &snapshot, &engine, &native, objects, &order)?.pop();
         let planned = planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))?;
         let change = graph::compare(&stored.units, &planned.parsed.object.units);

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use cresset_interop::stix::graph::{self, Graph, MarkingChange};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::dependents::{self, ChangedDocument};
-use super::lookup::{OpenedStixDocument, StixLookup};
-use super::next::{self, NextVersion};
+use super::next_version::{self, NextVersion};
+use super::related::cache::OpenedStixDocument;
+use super::related::dependents::{self, ChangedDocument};
+use super::related::lookup::StixLookup;
+use super::response::AffectedObject;
+use super::{PlannedPublish, PublishError, Publisher, returning};
 use crate::error::ServiceError;
-use crate::publish::response::AffectedObject;
-use crate::publish::{PlannedPublish, PublishError, Publisher, returning};
 
 /// Maximum simulated changes per document. In practice a document changes once or twice.
 const CHANGES_MAX: usize = 16;
 
 /// For each document of a request, the stored ones that would be published again.
-pub(in crate::publish) fn forecast(
+pub(super) fn forecast(
     service: &Publisher,
     native: &[u8],
     plans: &[PlannedPublish],
@@ -53,7 +54,7 @@ pub(in crate::publish) fn forecast(
         marked_at.insert(uuid, clock);
         let mut next = match NextVersion::plan(&mut lookup, &uuid, Some(&cause)) {
             Ok(Some(next)) if next.is_due() => next,
-            Err(error) if !next::is_permanent(&error) => return Err(error),
+            Err(error) if !next_version::is_permanent(&error) => return Err(error),
             _ => continue,
         };
         let content = content_of(&next.native, &next.planned);

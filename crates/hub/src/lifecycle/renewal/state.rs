@@ -1,0 +1,28 @@
+//! What key renewal keeps in memory between rounds.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+/// State shared by the rotation task and the control API.
+#[derive(Debug, Default)]
+pub struct RenewalState {
+    pub(super) foreign: Mutex<Vec<&'static str>>,
+    /// Held while keys are generated, so that two requests do not overwrite each other's.
+    pub(super) making: Mutex<()>,
+    /// When the certificate in use expires, in POSIX seconds; 0 until it is loaded.
+    pub(super) shown_until: AtomicU64,
+    /// Counts changes of the connection keys, so that their users reload them.
+    pub(super) key_changes: AtomicU64,
+}
+
+impl RenewalState {
+    /// What the roster lists for this hub that it does not hold.
+    pub fn foreign(&self) -> Vec<&'static str> {
+        self.foreign.lock().clone()
+    }
+
+    pub(super) fn note_key_change(&self) {
+        self.key_changes.fetch_add(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,53 @@
+//! Parses a submitted document and marks its objects.
+
+use cresset_interop::{Format, ParseError, ParsedObject};
+use cresset_policy::Engine;
+use cresset_protocol::object::cti::CtiObject;
+
+use super::{PublishError, Publisher, marks, related};
+use crate::parallel;
+use crate::review::RememberedAnswers;
+
+/// Parses a document and marks its objects by their labels, source defaults, restriction hints in text, and the detectors.
+///
+/// Detectors split units, so unit numbers always refer to the result of this function.
+pub(super) fn read(
+    service: &Publisher,
+    engine: &Engine,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<Vec<ParsedObject>, PublishError> {
+    if related::applies_to(format) {
+        return related::read(service, engine, native, &[]);
+    }
+    let objects = format.parse_all(native).map_err(PublishError::Parse)?;
+    let marked = parallel::PUBLISH.map(RememberedAnswers::beside(&service.store, objects)?, |(mut parsed, answers)| {
+        marks::apply_labels(engine, format, &answers, &mut parsed)?;
+        marks::apply_detectors(service, format, &answers, &mut parsed)?;
+        Ok(parsed)
+    });
+    let restrict = |parsed: Result<ParsedObject, PublishError>| {
+        let mut parsed = parsed?;
+        format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
+        Ok(parsed)
+    };
+    marked.into_iter().map(restrict).collect()
+}
+
+/// Parses a single-object document and marks it as a release would now.
+pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
+    Ok(read_with_warnings(service, format, native)?.object)
+}
+
+/// Like [`read_one`], and also returns the warnings.
+pub fn read_with_warnings(
+    service: &Publisher,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<ParsedObject, PublishError> {
+    let mut objects = read(service, &service.policy.current(), format, native)?;
+    match (objects.pop(), objects.len()) {
+        (Some(one), 0) => Ok(one),
+        (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),
+    }
+}
