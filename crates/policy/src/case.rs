@@ -9,7 +9,6 @@ use cresset_protocol::ids::{Country, HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::marking::Pap;
 use serde_json::{Map, Value};
-use thiserror::Error;
 
 use self::fields::CaseTableReader;
 use crate::decision::{Decision, Outcome};
@@ -20,7 +19,9 @@ use crate::input::{
 };
 use crate::obligation::Obligation;
 
+pub use self::error::CaseError;
 pub use self::{ExpectedDecision as Expected, PolicyTestCase as Case}; // former names
+mod error;
 
 mod fields;
 
@@ -239,36 +240,6 @@ fn client(mut principal: CaseTableReader<'_>) -> Result<Client, CaseError> {
     };
     principal.end()?;
     Ok(client)
-}
-
-/// An error from parsing a test case.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum CaseError {
-    /// An unknown key.
-    #[error("unknown key `{name}`: expected one of {known}")]
-    Unknown {
-        /// The key.
-        name: String,
-        /// The valid keys.
-        known: String,
-    },
-    /// A required key is missing.
-    #[error("`{name}` is missing")]
-    Missing {
-        /// The key.
-        name: String,
-    },
-    /// An invalid value.
-    #[error("invalid value {value} for `{name}`: expected {expected}")]
-    Value {
-        /// The key.
-        name: String,
-        /// The value given.
-        value: String,
-        /// A description of the valid values.
-        expected: String,
-    },
 }
 
 #[cfg(test)]

@@ -32,6 +32,9 @@ pub const ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3";
 /// Maximum number of cached decisions. A full cache is cleared, which affects only speed.
 pub const DECISIONS_CACHED_MAX: usize = 1 << 16;
 
+/// The Cedar action whose `permit` rules attach obligations, such as redactions, to a release.
+const OBLIGE: &str = "oblige";
+
 /// Evaluates decision inputs against a set of loaded bundles.
 pub struct Engine {
     rulebooks: BTreeMap<&'static str, ActionPolicies>,
@@ -71,15 +74,6 @@ impl Engine {
         Self::with_bundles(&[PolicyBundle::baseline()])
     }
 
-    /// Loads the baseline policy bundle, followed by at most one consortium and one national bundle, in this order.
-    ///
-    /// # Errors
-    /// A bundle that does not parse, does not validate against its schema, lacks `@id` or `@words`, repeats an id, names an
-    /// unknown obligation, or could widen what the layers below allow.
-    pub fn with_bundles(bundles: &[PolicyBundle]) -> Result<Self, EngineError> {
-        bounds::with_stack(|| load::engine(bundles))
-    }
-
     /// Digests of the bundles in force, baseline first.
     pub fn bundles(&self) -> &[PolicyDigest] {
         &self.bundles
@@ -104,7 +98,7 @@ impl Engine {
     /// `other` still does, because no rule can lift an obligation.
     pub fn keeps_second_person(&self, other: &Self) -> bool {
         let text = |engine: &Self, rule: &str| {
-            engine.rulebooks.get(load::OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
+            engine.rulebooks.get(OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
         };
         let mut wanting = other.obligations.iter().filter(|(_, duty)| **duty == Obligation::SecondPerson);
         wanting.all(|(rule, _)| text(other, rule).is_some_and(|then| text(self, rule) == Some(then)))
@@ -125,7 +119,7 @@ impl Engine {
         let CedarInputs { exact, generalised } = self.cases(input, None)?;
         match find(input.question.action()) {
             Some((action, policy)) => Some((action, policy, generalised.unwrap_or(exact))),
-            None => find(load::OBLIGE).map(|(action, policy)| (action, policy, exact)),
+            None => find(OBLIGE).map(|(action, policy)| (action, policy, exact)),
         }
     }
 
@@ -184,7 +178,7 @@ impl Engine {
             CedarDecision::Allow => {}
         }
         // The context of `oblige` is a subset of every action's context, so the input can be reused.
-        let obliging = if question.hands_out() { Some(self.ask(&exact, load::OBLIGE, None)?) } else { None };
+        let obliging = if question.hands_out() { Some(self.ask(&exact, OBLIGE, None)?) } else { None };
         let duties = obliging.as_ref().map(reasons).unwrap_or_default();
         let obligations = self.duties(&duties);
         ids.extend(duties);
@@ -207,7 +201,7 @@ impl Engine {
         if !self.generalises || coarser.is_empty() || !input.question.hands_out() {
             return Some(false);
         }
-        let obliging = self.ask(case, load::OBLIGE, None)?;
+        let obliging = self.ask(case, OBLIGE, None)?;
         Some(Obligation::leave_a_form(&self.duties(&reasons(&obliging)), coarser))
     }
 

@@ -5,12 +5,19 @@
 use cedar_policy::pst::{BinaryOp, Expr};
 use cedar_policy::{ActionConstraint, EntityUid, Policy, PrincipalConstraint};
 
-use super::{ParsedPolicy, Severity, UnlocatedFinding};
+use super::{Severity, UnlocatedFinding};
 use crate::condition::{ConditionTerm, attribute, terms};
 use crate::engine::is_among;
+use crate::statement::Statement;
 
 /// Above this number of rules, the pairwise comparison is skipped.
 const COMPARED_MAX: usize = 1_000;
+
+/// A successfully loaded policy with its source statement.
+pub(super) struct ParsedPolicy<'a> {
+    pub(super) statement: Statement<'a>,
+    pub(super) policy: Policy,
+}
 
 struct AnalysedRule<'a> {
     policy: &'a Policy,

@@ -12,15 +12,13 @@ use serde_json::Value;
 
 use super::literals::{self, ImpossibleComparison};
 use super::unlabelled::LABEL;
-use super::{ActionPolicies, Engine, EngineError, RuleAnnotationError, bounds};
+use super::{ActionPolicies, Engine, EngineError, OBLIGE, RuleAnnotationError, bounds};
 use crate::bundle::{Layer, PolicyBundle};
 use crate::cedar::EntityBuilder;
 use crate::decision::Rule;
 use crate::input::PolicyAction;
 use crate::obligation::Obligation;
 
-/// The Cedar action whose `permit` rules attach obligations, such as redactions, to a release.
-pub(super) const OBLIGE: &str = "oblige";
 const RELAY: &str = PolicyAction::Relay.action();
 const WITHDRAW: &str = PolicyAction::Withdraw.action();
 /// Rules without `@rank` are reported after ranked ones.
@@ -244,4 +242,15 @@ fn variable(json: &Value) -> Option<&str> {
 
 fn text(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {
     EngineError::Text { bundle: bundle.name.clone(), reason: reason.to_string() }
+}
+
+impl Engine {
+    /// Loads the baseline policy bundle, followed by at most one consortium and one national bundle, in this order.
+    ///
+    /// # Errors
+    /// A bundle that does not parse, does not validate against its schema, lacks `@id` or `@words`, repeats an id, names an
+    /// unknown obligation, or could widen what the layers below allow.
+    pub fn with_bundles(bundles: &[PolicyBundle]) -> Result<Self, EngineError> {
+        bounds::with_stack(|| engine(bundles))
+    }
 }

@@ -1,8 +1,9 @@
 use cresset_protocol::object::cti::{ObjectKind, PathStep, Unit};
-use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Tlp};
 
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
+use crate::engine::Engine;
 use crate::render;
 use crate::replay::{BundleSet, ReplayResult, replay};
 

@@ -1,0 +1,105 @@
+//! Builds a release plan from the policy's decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::cti::{CtiObject, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::Schema;
+
+use super::{
+    Addressing, DeliveryMode, PlanError, PlannedUnit, PlannedView, Recipient, ReleaseOrigin, ReleasePlan, table,
+};
+use crate::engine::Engine;
+use crate::input::{CarrierScope, DecisionContext, ObjectFacts};
+use crate::obligation::Obligation;
+use crate::release::ReleaseAudit;
+
+/// Decides for every recipient and marking class, and groups the outcome into views.
+///
+/// # Errors
+/// The object has no container, `--to` names an unknown hub, or the decisions or markings exceed their size limits.
+pub fn plan_release_in(
+    schema: &dyn Schema,
+    engine: &Engine,
+    object: &CtiObject,
+    recipients: &[Recipient],
+    addressing: &Addressing,
+    origin: &ReleaseOrigin,
+) -> Result<ReleasePlan, PlanError> {
+    let recipients: BTreeMap<HubId, &Recipient> =
+        recipients.iter().filter(|r| r.hub != origin.hub).map(|r| (r.hub, r)).collect();
+    if let Some(hub) = addressing.to.iter().find(|hub| !recipients.contains_key(hub)) {
+        return Err(PlanError::UnknownHub(*hub));
+    }
+    let units = planned_units(object)?;
+    let situation = situation(object, addressing, origin);
+    let audit = table::decide(schema, engine, object, &units, &recipients, addressing, situation)?;
+    let views = views(&audit, &units);
+    views.iter().try_for_each(|view| view.marking.check_limits()).map_err(PlanError::Marking)?;
+    let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
+    let mut hubs = audit.hub_plans(engine, &domain);
+    hubs.iter_mut().for_each(|plan| plan.view = views.iter().position(|view| view.hubs.contains(&plan.hub)));
+    Ok(ReleasePlan { object: object.uuid, version: object.version, units, views, hubs, audit })
+}
+
+/// Merges each unit's marking with the container's, so that no unit is less restricted, whatever the parser produced.
+fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
+    match object.units.first() {
+        Some(container) if container.kind == UnitKind::Container => {}
+        _ => return Err(PlanError::NoContainer),
+    }
+    let planned = object.units.iter().map(|unit| PlannedUnit {
+        kind: unit.kind,
+        type_name: unit.type_name.as_str().into(),
+        marking: unit.marking.merge(&object.marking),
+    });
+    Ok(planned.collect())
+}
+
+fn situation(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin) -> DecisionContext {
+    DecisionContext {
+        object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
+        lane: origin.lane,
+        only: addressing.only,
+        addressed_groups: addressing.groups.clone(),
+        ..DecisionContext::new(origin.now, origin.country)
+    }
+}
+
+fn views(audit: &ReleaseAudit, units: &[PlannedUnit]) -> Vec<PlannedView> {
+    let mut views: Vec<PlannedView> =
+        audit.groups_of_recipients().into_iter().map(|(classes, hubs)| view(audit, units, &classes, hubs)).collect();
+    views.sort_by(|a, b| a.hubs.cmp(&b.hubs));
+    views
+}
+
+fn view(
+    audit: &ReleaseAudit,
+    units: &[PlannedUnit],
+    classes: &BTreeMap<u32, BTreeSet<Obligation>>,
+    hubs: Vec<HubId>,
+) -> PlannedView {
+    let members = (0u32..).zip(audit.unit_classes()).filter(|(_, class)| classes.contains_key(class));
+    let mut indices = Vec::new();
+    let mut obligations = BTreeMap::<u32, BTreeSet<Obligation>>::new();
+    // Merge all distinct markings: units of one class can differ in details that rules ignore, such as an explicit role.
+    let mut markings = BTreeSet::new();
+    for ((index, class), unit) in members.map(|m| (m, units.get(m.0 as usize))) {
+        indices.push(index);
+        markings.extend(unit.map(|unit| &unit.marking));
+        if let Some(duties) = classes.get(&class).filter(|duties| !duties.is_empty()) {
+            obligations.insert(index, duties.clone());
+        }
+    }
+    // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
+    if obligations.values().any(|duties| duties.contains(&Obligation::StripAttribution)) {
+        for unit in &indices {
+            obligations.entry(*unit).or_default().insert(Obligation::StripAttribution);
+        }
+    }
+    let marking = markings.into_iter().cloned().reduce(|a, b| a.merge(&b)).unwrap_or_else(|| Marking::new(Tlp::Red));
+    let relay = classes.keys().filter_map(|class| audit.relay.get(*class as usize)).min().copied();
+    let carriage = if marking.tlp == Tlp::Red { DeliveryMode::Direct } else { DeliveryMode::Audience };
+    PlannedView { hubs, units: indices, carriage, relay: relay.unwrap_or(CarrierScope::Nobody), marking, obligations }
+}
