@@ -6,6 +6,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod asn1;
+mod error;
 mod signature;
 
 use cresset_protocol::ids::{LogId, TreeSize, UnixSeconds};
@@ -13,8 +14,8 @@ use cresset_protocol::log::checkpoint::Checkpoint;
 use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier};
 use der::{Decode, Encode, Tag, Tagged};
 use sha2::{Digest, Sha256};
-use thiserror::Error;
 
+pub use error::TimestampError;
 pub use signature::TimestampAuthorities;
 
 use crate::asn1::{algorithm, members, sequence};
@@ -127,38 +128,6 @@ fn whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
     let text = [digits.ok_or(TimestampError::Malformed)?, b"Z"].concat();
     let time: GeneralizedTime = AnyRef::new(time.tag(), &text)?.decode_as()?;
     Ok(UnixSeconds(time.to_unix_duration().as_secs()))
-}
-
-/// An error from verifying a time-stamp response.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum TimestampError {
-    /// The response is not DER with the expected structure.
-    #[error("not an RFC 3161 response")]
-    Malformed,
-    /// The authority issued no token.
-    #[error("the authority refused with status {status}: {reason}")]
-    Refused {
-        /// `PKIStatus`.
-        status: u8,
-        /// The authority's status text.
-        reason: String,
-    },
-    /// Altered, or signed with an algorithm that is not accepted.
-    #[error("its signature does not verify (RSA or ECDSA with SHA-256, SHA-384 or SHA-512) under a certificate in it")]
-    Signature,
-    /// The message imprint does not match the checkpoint.
-    #[error("its message imprint does not match this checkpoint")]
-    OtherData,
-    /// No certificate chain leads from the signer to a trusted authority.
-    #[error("its signer is not certified for time stamps by the given authority ({0})")]
-    Untrusted(String),
-}
-
-impl From<der::Error> for TimestampError {
-    fn from(_: der::Error) -> Self {
-        Self::Malformed
-    }
 }
 
 #[cfg(test)]
