@@ -2,21 +2,21 @@
 //!
 //! The algorithm comes from the key set. The token's own `alg` is only compared with it.
 
+mod error;
 mod key_cache;
 mod key_set;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Validation, decode, decode_header};
-use reqwest::StatusCode;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
+pub use self::error::OidcError;
 use self::key_cache::{JwksSource, KeyCache};
 use crate::config::OidcConfig;
-use crate::outbound::{EgressSettings, OutboundClient, OutboundError};
+use crate::outbound::{EgressSettings, OutboundClient};
 
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// Tolerated clock skew.
@@ -111,34 +111,6 @@ fn split(url: &str) -> Option<(&str, &str)> {
     let host = url.find("://")? + 3;
     let path = host + url.get(host..)?.find('/')?;
     Some((url.get(..path)?, url.get(path + 1..)?))
-}
-
-/// Why the identity provider's keys are unavailable.
-#[derive(Debug, Error)]
-pub enum OidcError {
-    /// Neither or both of `keys` and `keys_url` are set.
-    #[error("[national.oidc] needs either `keys` or `keys_url`")]
-    Source,
-    /// `keys_url` is invalid.
-    #[error("invalid `keys_url` `{0}`: expected a URL like https://login.example/keys")]
-    Address(String),
-    /// The file cannot be read.
-    #[error("cannot read `{}`", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The key set has no usable key.
-    #[error("the identity provider's key set contains no supported signing key")]
-    NoKeys,
-    /// The provider responds with an error.
-    #[error("the identity provider responds to `keys_url` with {0}")]
-    Status(StatusCode),
-    /// The provider does not answer.
-    #[error("the identity provider's keys cannot be fetched: {0}")]
-    Outbound(#[from] OutboundError),
 }
 
 /// Why a bearer token was rejected. Logged for the operator without any token content, and never sent to the client.

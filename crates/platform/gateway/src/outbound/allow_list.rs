@@ -6,11 +6,10 @@ use std::sync::Arc;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use serde::{Deserialize, Deserializer};
-use thiserror::Error;
 use tokio::net::lookup_host;
 use url::{Host, Url};
 
-use super::OutboundError;
+use super::{BlockedName, OutboundError};
 
 /// IPv4 networks that are not the public internet (IANA special-purpose registry, and multicast).
 const NON_PUBLIC_V4: [Ipv4Net; 15] = [
@@ -105,11 +104,6 @@ impl Resolve for AllowListResolver {
         })
     }
 }
-
-/// A name that resolves to blocked addresses only.
-#[derive(Debug, Error)]
-#[error("`{0}` does not resolve to a public address")]
-pub(super) struct BlockedName(pub(super) String);
 
 /// Deserialises a list of networks or single addresses.
 pub fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {

@@ -3,6 +3,7 @@
 mod access_log;
 mod accounts;
 mod incomplete;
+mod state;
 mod withdrawals;
 
 use std::sync::Arc;
@@ -12,7 +13,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::AccessService;
-use cresset_protocol::ids::ObjectUuid;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -21,21 +21,12 @@ use crate::accounts::AccountAdmin;
 use crate::feature::HubFeature;
 use crate::limits::RateLimit;
 use crate::services::GatewayContext;
+use state::RouteState;
 
 pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
 pub(crate) use incomplete::flag_incomplete;
-
-type RouteState = State<Arc<BuiltInRouteState>>;
-
-pub(crate) struct BuiltInRouteState {
-    admin: AccountAdmin,
-    /// Rate limit per organisation, because each change is written to disk immediately.
-    account_changes: RateLimit<ObjectUuid>,
-    context: GatewayContext,
-    gateways: Vec<Arc<dyn HubFeature>>,
-    description: OpenApi,
-}
+pub(crate) use state::BuiltInRouteState;
 
 impl BuiltInRouteState {
     pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn HubFeature>>, description: OpenApi) -> Self {

@@ -9,11 +9,6 @@ mod table;
 use cresset_interop::spreadsheet::quote;
 use serde::{Deserialize, Serialize};
 
-use super::edit::AccountTransaction;
-use super::{AccountAdmin, AccountError};
-use plan::AccountImporter;
-use table::AccountImportTable;
-
 /// Maximum size of an import file.
 pub const IMPORT_BYTES_MAX: usize = 64 << 20;
 
@@ -91,19 +86,5 @@ impl ImportReport {
             text.push('\n');
         }
         text
-    }
-}
-
-impl AccountAdmin {
-    /// Imports a file on behalf of the operator with this Unix user id. This call blocks.
-    pub fn import(&self, uid: u32, file: Vec<u8>, options: &ImportOptions) -> Result<ImportReport, AccountError> {
-        let table = AccountImportTable::read(file, &options.ignore_columns)?;
-        let apply = |edit: &mut AccountTransaction| AccountImporter::new(self, &table, options, edit).apply(edit);
-        if options.dry_run {
-            return apply(&mut AccountTransaction::new(&self.accounts.snapshot()));
-        }
-        let report = self.accounts.write(apply)?;
-        tracing::info!(uid, created = report.created, updated = report.updated, "accounts were imported");
-        Ok(report)
     }
 }

@@ -257,3 +257,17 @@ fn flag(text: &str) -> Result<bool, AccountError> {
         (is_yes, _) => Ok(is_yes),
     }
 }
+
+impl AccountAdmin {
+    /// Imports a file on behalf of the operator with this Unix user id. This call blocks.
+    pub fn import(&self, uid: u32, file: Vec<u8>, options: &ImportOptions) -> Result<ImportReport, AccountError> {
+        let table = AccountImportTable::read(file, &options.ignore_columns)?;
+        let apply = |edit: &mut AccountTransaction| AccountImporter::new(self, &table, options, edit).apply(edit);
+        if options.dry_run {
+            return apply(&mut AccountTransaction::new(&self.accounts.snapshot()));
+        }
+        let report = self.accounts.write(apply)?;
+        tracing::info!(uid, created = report.created, updated = report.updated, "accounts were imported");
+        Ok(report)
+    }
+}
