@@ -4,6 +4,7 @@ mod download;
 mod headers;
 mod metadata;
 mod routes;
+mod state;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -12,21 +13,13 @@ mod tus;
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::AccessService;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
 pub use self::download::AttachmentDownload;
+pub use self::state::AttachmentRoutes;
 pub use self::summary::{AttachmentSummary, ContentState};
 use crate::service::AttachmentService;
-
-/// The HTTPS routes for attachments.
-pub struct AttachmentRoutes {
-    pub(crate) attachments: Arc<AttachmentService>,
-    pub(crate) access: Arc<AccessService>,
-    accounts: Arc<Accounts>,
-}
 
 impl AttachmentRoutes {
     /// Creates the routes for the hub's attachment service.

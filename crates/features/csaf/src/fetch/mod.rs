@@ -4,29 +4,28 @@
 //! failed verification. The records contain only digests and UUIDs.
 
 mod error;
+mod fetcher;
 mod listing;
 mod locations;
 mod publish;
 mod report;
 mod source;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
-use cresset_gateway::storage::KeyValueStore;
-use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
+use cresset_gateway::{ConnectorDirection, GatewayContext};
 use cresset_hub::datasets::Dataset;
-use cresset_hub::publish::Publisher;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use futures::StreamExt;
 
 use crate::config::SourceConfig;
 use error::FetchError;
+pub(crate) use fetcher::CsafFetcher;
 use locations::ListedAdvisory;
 use publish::AdvisoryBatch;
 pub(crate) use report::FetchSummary;
@@ -37,16 +36,6 @@ const DOWNLOADS_MAX: usize = 2;
 const OUTAGES_PER_CHECK: usize = 8;
 /// Pause while the hub cannot publish, as just after its start.
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
-
-#[derive(Clone)]
-pub(crate) struct CsafFetcher {
-    config: SourceConfig,
-    hub: HubInfo,
-    publisher: Arc<Publisher>,
-    state: KeyValueStore,
-    /// The backlog counts the files that failed in the last complete run.
-    pub(crate) handle: ConnectorHandle,
-}
 
 impl Connector for CsafFetcher {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {

@@ -16,6 +16,8 @@ use cresset_provenance::StoreError;
 use crate::contributions::ContributionError;
 use crate::local_tags::LocalTagsError;
 
+pub(super) type JsonResult = Result<axum::Json<serde_json::Value>, ApiError>;
+
 pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
 #[derive(Clone, Debug)]

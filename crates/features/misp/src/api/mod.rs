@@ -43,14 +43,13 @@ use std::sync::Arc;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::error::JsonResult;
 use self::paths::{also_at, named};
+use self::state::Api;
 
 pub(crate) use proposals::import_proposals;
 pub(crate) use release::{reasons, recipients};
 pub(crate) use state::ApiState;
-
-type Api = axum::extract::State<Arc<ApiState>>;
-type JsonResult = Result<axum::Json<serde_json::Value>, error::ApiError>;
 
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {

@@ -12,6 +12,8 @@ use tokio::sync::Semaphore;
 use crate::contributions::Contributions;
 use crate::reader::MispEventService;
 
+pub(super) type Api = axum::extract::State<Arc<ApiState>>;
+
 pub(crate) struct ApiState {
     pub(crate) hub: HubInfo,
     pub(crate) events: Arc<MispEventService>,

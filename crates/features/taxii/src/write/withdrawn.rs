@@ -7,12 +7,9 @@ use cresset_interop::stix::StixFormat;
 use cresset_provenance::StoreError;
 use uuid::Uuid;
 
-use super::TaxiiWriter;
 use super::add::is_definition;
 use super::envelope::PostedObject;
-
-/// A hash of an object's `id` and `modified`.
-pub(super) type StixVersionHash = [u8; 16];
+use super::{StixVersionHash, TaxiiWriter};
 
 const DESTROYED: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
 

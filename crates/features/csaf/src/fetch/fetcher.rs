@@ -1,0 +1,20 @@
+//! The state of the connector that fetches from one CSAF provider.
+
+use std::sync::Arc;
+
+use cresset_gateway::HubInfo;
+use cresset_gateway::connector::ConnectorHandle;
+use cresset_gateway::storage::KeyValueStore;
+use cresset_hub::publish::Publisher;
+
+use crate::config::SourceConfig;
+
+#[derive(Clone)]
+pub(crate) struct CsafFetcher {
+    pub(super) config: SourceConfig,
+    pub(super) hub: HubInfo,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) state: KeyValueStore,
+    /// The backlog counts the files that failed in the last complete run.
+    pub(crate) handle: ConnectorHandle,
+}

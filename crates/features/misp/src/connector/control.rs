@@ -1,0 +1,220 @@
+//! Creates, runs and probes the MISP connectors.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_gateway::accounts::{Account, Organisation};
+use cresset_gateway::connector as runner;
+use cresset_gateway::{Caller, GatewayContext, TargetStatus};
+use cresset_hub::access;
+use cresset_hub::access::OutputTarget;
+use cresset_hub::error::ServiceError;
+use cresset_policy::ExportSurface;
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_provenance::StoreError;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::error::Result;
+use super::rounds::{self, ScheduledSync};
+use super::source::PullSource;
+use super::{
+    ConnectionTest, ConnectorConfig, ConnectorError, ConnectorInfo, ConnectorStatus, MispConnector, SyncDirection,
+    SyncReport, SyncState, onward, pull, push,
+};
+use crate::api::ApiState;
+use crate::organisations::host;
+use crate::reader::EventReader;
+
+const EVENTS_SHOWN_MAX: usize = 1_000;
+
+/// All configured connectors, by name.
+pub struct MispConnectorSet(BTreeMap<String, Arc<MispConnector>>);
+
+impl MispConnectorSet {
+    pub(crate) fn new(all: impl Iterator<Item = MispConnector>) -> Self {
+        Self(all.map(|connector| (connector.config.name.clone(), Arc::new(connector))).collect())
+    }
+
+    /// Runs each connector on its schedule, until `stop` is cancelled.
+    pub(crate) async fn run(&self, stop: CancellationToken) {
+        let mut followers = JoinSet::new();
+        let mut rounds = Vec::new();
+        for connector in self.0.values() {
+            followers.spawn(connector.clone().follow());
+            rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
+        }
+        runner::run(rounds, stop).await;
+        followers.shutdown().await;
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<MispConnector>> {
+        self.0.values()
+    }
+
+    /// All connectors.
+    pub fn list(&self) -> Vec<ConnectorInfo> {
+        self.0.values().map(|connector| connector.info()).collect()
+    }
+
+    /// A connector by name.
+    pub fn find(&self, name: &str) -> Result<&Arc<MispConnector>, ServiceError> {
+        let unknown = || ServiceError::not_found_text(format!("unknown MISP server or feed `{name}`"));
+        self.0.get(name).ok_or_else(|| unknown().hint("`cresset misp list` shows the configured names"))
+    }
+}
+
+impl MispConnector {
+    pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
+        let hub = context.hub.clone();
+        let host = host(&hub);
+        let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
+        let account = Arc::new(Account { publishes: config.pull, ..Account::of_connector(&config.id, organisation) });
+        Self {
+            handle: rounds::handle(&hub, &config),
+            stored: SyncState::location(&context.storage, &config.id),
+            follower: context.access.follower(&format!("misp/{}", config.id)),
+            config,
+            hub,
+            events: api.events.clone(),
+            publisher: context.publisher.clone(),
+            api: api.clone(),
+            storage: context.storage.clone(),
+            account,
+            state: Mutex::default(),
+            last: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// The connector's health, for status and metrics.
+    pub fn health(&self) -> TargetStatus {
+        self.handle.status()
+    }
+
+    /// Runs one sync. `retries` resends incompletely stored events. Only commands set it, as each push alerts the server's users.
+    pub(super) async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
+        let mut guard = self.state.lock().await;
+        let (mut processed, sightings, error) = match self.open_state(&mut guard) {
+            Ok(state) => {
+                let outcome = match direction {
+                    SyncDirection::Pull => pull::run(self, state).await,
+                    SyncDirection::Push => push::run(self, state, true, retries).await,
+                    SyncDirection::Update => push::run(self, state, false, retries).await,
+                };
+                self.report_backlog(state);
+                (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
+            }
+            Err(fault) => (Vec::new(), 0, Some(fault.into())),
+        };
+        let mut outcomes = BTreeMap::<String, usize>::new();
+        processed.iter().for_each(|event| *outcomes.entry(event.outcome.clone()).or_default() += 1);
+        processed.truncate(EVENTS_SHOWN_MAX);
+        let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
+        let (error, hint) = split_hint(error.as_ref());
+        let run = SyncReport {
+            direction: if direction == SyncDirection::Pull { "pull" } else { "push" }.to_owned(),
+            finished: self.hub.now().0,
+            outcomes,
+            events: processed,
+            sightings,
+            error,
+            hint,
+            retry_after,
+        };
+        *self.last.lock() = Some(run.clone());
+        run
+    }
+
+    /// The outcomes of all events, and the last run.
+    pub fn status(&self) -> Result<ConnectorStatus, StoreError> {
+        // Read from the store: a first run takes long, and locks the copy in memory.
+        let state = SyncState::open(self.stored.clone(), &self.config.id)?;
+        let outcomes = state.outcomes();
+        let mut events = state.noteworthy();
+        events.truncate(EVENTS_SHOWN_MAX);
+        Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last.lock().clone() })
+    }
+
+    /// Checks the connection, the key's permissions and the server's onward links.
+    pub async fn test(&self) -> ConnectionTest {
+        let found = self.probe().await;
+        let (error, hint) = split_hint(found.as_ref().err());
+        let (version, warnings) = found.unwrap_or_default();
+        ConnectionTest { server: self.info(), version, warnings, error, hint }
+    }
+
+    /// The server's version, and warnings.
+    async fn probe(&self) -> Result<(String, Vec<String>)> {
+        let server = match PullSource::connect(&self.config)? {
+            PullSource::Server(server) => server,
+            PullSource::Feed(feed) => {
+                let events = feed.index(None).await?.map_or(0, |index| index.events.len());
+                return Ok((format!("a feed of {events} events"), Vec::new()));
+            }
+        };
+        let version = server.version().await?;
+        let mut warnings = Vec::new();
+        if self.config.push && !version.takes_others {
+            let problem = ConnectorError::NoSync.problem();
+            warnings.push(format!("{}: {}", problem.message, problem.hint.unwrap_or_default()));
+        }
+        if self.config.push {
+            match server.missing_permissions().await {
+                Ok(missing) if missing.is_empty() => {}
+                Ok(missing) => warnings.push(format!(
+                    "the role of this key lacks {}: the server drops labels or events; use the role `Sync user`",
+                    missing.join(", ")
+                )),
+                Err(error) => warnings.push(format!("the role of this key cannot be checked: {error}")),
+            }
+        }
+        if self.config.push && !(version.takes_clusters && version.takes_analyst_data) {
+            let warning = "the role of this key lacks perm_galaxy_editor or perm_analyst_data: custom clusters or notes are not pushed";
+            warnings.push(warning.to_owned());
+        }
+        match server.local_organisations().await {
+            Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
+                warnings.push("the server has no local organisation, so none of its events is published".to_owned());
+            }
+            Ok(_) => {}
+            Err(error) => {
+                warnings.push(format!("{error}; name the organisations whose events are yours in `organisations`"))
+            }
+        }
+        warnings.extend(onward::warnings(&server).await);
+        Ok((format!("MISP {}", version.version), warnings))
+    }
+
+    /// Reads as the server's account, on a blocking thread.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&EventReader<'_>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T> {
+        let formats = self.config.formats.as_slice().into();
+        let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
+        let caller = Caller::new(self.account.clone(), None);
+        let output = OutputTarget::outside(ExportSurface::Misp, access::CarriedMarkings::Exercise);
+        Ok(self.events.read(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.config.name
+    }
+
+    fn info(&self) -> ConnectorInfo {
+        let ConnectorConfig { name, url, pull, push, every, .. } = self.config.clone();
+        ConnectorInfo { name, url, pull, push, every_s: every }
+    }
+
+    pub(super) fn open_state<'b>(&self, guard: &'b mut Option<SyncState>) -> Result<&'b mut SyncState, StoreError> {
+        match guard {
+            Some(state) => Ok(state),
+            None => Ok(guard.insert(SyncState::open(self.stored.clone(), &self.config.id)?)),
+        }
+    }
+}
+
+pub(super) fn split_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {
+    error.map(Diagnostic::problem).map_or((None, None), |problem| (Some(problem.message), problem.hint))
+}

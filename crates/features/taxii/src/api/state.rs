@@ -1,0 +1,75 @@
+//! The state that the TAXII routes share.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use cresset_gateway::limits::KeyedSemaphore;
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
+use cresset_hub::access::Reader;
+use cresset_protocol::ids::ObjectUuid;
+use tokio::sync::Semaphore;
+
+use crate::read::{Collection, CollectionPage, OUTPUT, StixReadSession, StixRepository, TaxiiFilter};
+use crate::write::{TaxiiStatusStore, TaxiiWriter};
+
+pub(super) type Server = axum::extract::State<Arc<TaxiiServerState>>;
+
+/// Maximum envelopes processed concurrently. Each is held entirely in memory.
+const UPLOADS_MAX: usize = 2;
+
+pub(crate) struct TaxiiServerState {
+    pub(super) hub: HubInfo,
+    pub(crate) library: Arc<StixRepository>,
+    pub(super) writer: Arc<TaxiiWriter>,
+    pub(crate) statuses: TaxiiStatusStore,
+    pub(super) uploads: Arc<Semaphore>,
+    /// One transfer at a time for each organisation, so that its slow clients leave a permit for others.
+    pub(super) arriving: KeyedSemaphore<ObjectUuid>,
+}
+
+impl TaxiiServerState {
+    pub(crate) fn new(context: &GatewayContext, library: Arc<StixRepository>, writer: Arc<TaxiiWriter>) -> Self {
+        Self {
+            hub: context.hub.clone(),
+            library,
+            writer,
+            statuses: TaxiiStatusStore::new(context),
+            uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
+            arriving: KeyedSemaphore::new(1),
+        }
+    }
+
+    pub(super) fn collection(&self, caller: &Caller, name: &str) -> Result<Collection, HttpError> {
+        let found = Collection::of(caller, &self.hub).into_iter().find(|collection| collection.is_named(name));
+        found.ok_or_else(|| not_found("collection"))
+    }
+
+    /// Reads a page and renders it with `make` on a blocking thread. Prefetches the next pages' documents in the background.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        caller: Caller,
+        collection: Collection,
+        filter: TaxiiFilter,
+        make: impl FnOnce(CollectionPage) -> T + Send + 'static,
+    ) -> Result<T, HttpError> {
+        let library = self.library.clone();
+        let account = caller.clone();
+        read_as(&self.library.access, caller, OUTPUT, move |reader| {
+            let page = StixReadSession::new(&library, reader)?.page(&collection, &filter)?;
+            for &slot in &page.ahead {
+                let library = library.clone();
+                let access = library.access.clone();
+                let account = account.clone();
+                let open = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
+                // Errors are ignored here, and surface when a page reaches that document.
+                tokio::spawn(async move { read_as(&access, account, OUTPUT, open).await });
+            }
+            Ok(make(page))
+        })
+        .await
+    }
+}
+
+pub(super) fn not_found(what: &str) -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, format!("The {what} does not exist, or is not visible to this account."))
+}
