@@ -1,9 +1,9 @@
-//! Sibling modules form no import cycle, at any depth of any crate.
+//! Neither files nor sibling modules form an import cycle, at any depth of any crate.
 //!
 //! - A module stands for its own file and all files below it, so two folders cannot import each other through different files.
 //! - A file imports another if it names one of its items, in a `use` declaration or in a path. Method calls are not seen.
 //! - Re-exports and `mod` declarations do not count. A file that uses a re-exported item imports the file that defines it.
-//! - A module and its own submodules may use each other. That is how the methods of a type with private fields are spread over files.
+//! - A parent and its child are two files like any others: only one of them may import the other.
 //! - Code under `#[cfg(test)]` is exempt.
 
 mod graph;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use cresset_spec_tests::workspace;
 use cresset_test_support::files_under;
 
-use graph::{between_siblings, cycles};
+use graph::{all_cycles, between_siblings};
 use imports::{Sources, imports};
 
 fn member_folders() -> Vec<PathBuf> {
@@ -44,9 +44,9 @@ fn no_crate_has_an_import_cycle() {
     for member in member_folders() {
         let sources = read_sources(&member);
         for root in ["lib", "main"].into_iter().filter(|root| sources.contains_key(*root)) {
-            let siblings = between_siblings(&imports(&sources, root));
-            import_count += siblings.len();
-            found.extend(cycles(&siblings).iter().map(|import| format!("{}: {import}", member.display())));
+            let files = imports(&sources, root);
+            import_count += files.len();
+            found.extend(all_cycles(&files).iter().map(|import| format!("{}: {import}", member.display())));
         }
     }
     assert!(import_count > 2_000, "only {import_count} imports were read");
@@ -77,7 +77,7 @@ fn cycles_with(source: &str) -> Vec<String> {
         ("top/c", "use super::B; pub struct C;"),
     ];
     let sources = Sources::from(files.map(|(name, source)| (name.to_owned(), source.to_owned())));
-    cycles(&between_siblings(&imports(&sources, "lib")))
+    all_cycles(&imports(&sources, "lib"))
 }
 
 #[test]
@@ -89,7 +89,6 @@ fn a_cycle_is_found_through_every_form_of_import() {
         ("use crate::{top::{c::{self}, b::{B,},}};", "B"),
         ("use super::b::{self as other}; type T = other::B;", "B"),
         ("use super::b::*;", "*"),
-        ("use super::*; type T = B;", "B"),
         ("use super::B;", "B"),
         ("use super::b;", "b"),
         ("use crate::Renamed;", "B"),
@@ -108,16 +107,26 @@ fn a_cycle_is_found_through_every_form_of_import() {
 }
 
 #[test]
+fn a_glob_imports_the_parent_and_what_it_reexports() {
+    let expected = ["top -> top/a: A", "top/a -> top/b: B", "top/a -> top: *", "top/b -> top/a: A"];
+    assert_eq!(cycles_with("use super::*; type T = B;"), expected);
+}
+
+#[test]
 fn a_cycle_of_three_modules_is_found() {
     assert_eq!(cycles_with("use super::c::C;"), ["top/a -> top/c: C", "top/b -> top/a: A", "top/c -> top/b: B"]);
 }
 
 #[test]
-fn reexports_parents_tests_and_text_form_no_cycle() {
+fn a_cycle_between_a_parent_and_its_child_is_found() {
+    assert_eq!(cycles_with("use super::Parent;"), ["top -> top/a: A", "top/a -> top: Parent"]);
+}
+
+#[test]
+fn reexports_tests_and_text_form_no_cycle() {
     for source in [
         "pub use super::b::B;",
         "pub(crate) use super::b::B;",
-        "use super::Parent;",
         "#[cfg(test)] mod child;",
         "#[cfg(test)] mod tests { use super::super::b::B; }",
         "#[cfg(test)] fn f<T, U>() { super::b::b() }",

@@ -17,8 +17,16 @@ pub(super) fn between_siblings(imports: &Imports) -> Imports {
     siblings
 }
 
+/// The imports that are part of a cycle of files or of sibling modules, sorted.
+pub(super) fn all_cycles(imports: &Imports) -> Vec<String> {
+    let mut lines = [cycles(imports), cycles(&between_siblings(imports))].concat();
+    lines.sort();
+    lines.dedup();
+    lines
+}
+
 /// One line for each import that is part of a cycle.
-pub(super) fn cycles(imports: &Imports) -> Vec<String> {
+fn cycles(imports: &Imports) -> Vec<String> {
     let mut successors: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (from, to) in imports.keys() {
         successors.entry(from).or_default().push(to);
