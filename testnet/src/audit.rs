@@ -7,12 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use cresset_sim::SeededRandom;
 use serde_json::Value;
 
 use crate::eventually::eventually;
 use crate::network::Network;
 use crate::process::{Programs, output};
-use crate::sim::SeededRandom;
 
 /// Lowest exit code of `cresset-audit replay` that is a verdict and not a failure to run.
 const VERDICT_MIN: i32 = 10;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand, ValueEnum};
+use cresset_sim::command::{self as simulate, SimulateArgs};
 use cresset_test_support::ports;
 
 use crate::detached;
@@ -16,7 +17,6 @@ use crate::scenario::{
     policy, policy_examples, renewal, restore, restrictions, ring, standing, token_faults, transfer_ring, transfers,
     upgrade, withdrawal,
 };
-use crate::sim::command::{self as simulate, SimulateArgs};
 use crate::topology::{absolute, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
 use crate::up;

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use cresset_sim::SeededRandom;
 
 use crate::answers::PublishedObject;
 use crate::eventually::eventually;
 use crate::fixture;
 use crate::hub::PublishOutcome;
 use crate::network::Network;
-use crate::sim::SeededRandom;
 
 /// Clients that publish at the same time.
 const CLIENTS: usize = 3;

@@ -41,8 +41,6 @@ mod up;
 mod webhook;
 mod withdrawal;
 
-use cresset_sim as sim;
-
 /// The simulator allocates on every event, and would spend a fifth of its time in the system allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

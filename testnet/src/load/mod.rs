@@ -11,6 +11,7 @@ mod console;
 mod constituents;
 mod events;
 mod hostile;
+mod hubs;
 mod intelmq;
 mod lake;
 mod large;
@@ -19,8 +20,10 @@ mod limits;
 mod matching;
 mod mosquitto;
 mod national;
+mod options;
 mod postgres;
 mod reads;
+mod results;
 mod table;
 mod throughput;
 mod transfer;
@@ -30,11 +33,13 @@ mod words;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use clap::{Args, ValueEnum};
-use serde::Serialize;
 use tokio::runtime::Runtime;
 
+use self::hubs::{AWAY, OFFICERS, PUBLISHER, READER, start};
 pub(crate) use self::latency::percentile;
+use self::options::BenchmarkKind;
+pub(crate) use self::options::Options;
+pub(crate) use self::results::BenchmarkResults;
 use crate::founding;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -42,140 +47,12 @@ use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
-const OFFICERS: usize = 3;
-const PUBLISHER: usize = 0;
-const AWAY: usize = 1;
-const READER: usize = 2;
 /// Parts that share three hubs. `misp` and `intelmq` begin with empty ones, because `cresset status` counts only 10,000 objects.
 const WRITES: [&[BenchmarkKind]; 3] = [
     &[BenchmarkKind::Transfer, BenchmarkKind::Urgent, BenchmarkKind::Large],
     &[BenchmarkKind::Misp, BenchmarkKind::Bulk],
     &[BenchmarkKind::Intelmq],
 ];
-
-/// What to measure, and with how much load.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct Options {
-    /// Benchmarks to run, separated by commas; all by default.
-    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
-    only: Vec<BenchmarkKind>,
-    /// Events that the hub holds for the second round of searches.
-    #[arg(long, default_value_t = 1_000_000)]
-    events: usize,
-    /// Events stored for the first round of searches.
-    #[arg(long, default_value_t = 10_000)]
-    baseline: usize,
-    /// Attributes per event in the search benchmark.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
-    attributes: u16,
-    /// Number of latency samples in `urgent`, `withdrawal`, `alerts`, `attachments` and `bridge` (which uses at most 20).
-    #[arg(long, default_value_t = 200)]
-    urgent: usize,
-    /// Objects of the parts `transfer`, `bulk`, `words` and `alerts`.
-    #[arg(long, default_value_t = 20_000)]
-    bulk: usize,
-    /// Events that a MISP client pulls.
-    #[arg(long, default_value_t = 1_000)]
-    pulled: usize,
-    /// Attributes of one large event.
-    #[arg(long, default_value_t = 20_000)]
-    large: usize,
-    /// IntelMQ events that are sent in batches.
-    #[arg(long, default_value_t = 200_000)]
-    intelmq: usize,
-    /// Servers for the part `postgres`, as HOST:PORT separated by commas; user cresset, database postgres.
-    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_if_eq("only", "postgres"))]
-    postgres: Vec<String>,
-    /// Observables of the first export to a lake; the second has ten times as many.
-    #[arg(long, default_value_t = 200_000)]
-    observables: usize,
-    /// Size of the attachment in MiB. Needs three times as much disk space.
-    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u64).range(1..65_536))]
-    mib: u64,
-    /// Objects that cross the bridge.
-    #[arg(long, default_value_t = 100_000)]
-    bridged: usize,
-    /// Values of the large offer in private matching.
-    #[arg(long, default_value_t = 1_000_000)]
-    offered: usize,
-    /// Values of the block list.
-    #[arg(long, default_value_t = 1_000_000)]
-    listed: usize,
-    /// Accounts of the part `constituents`, which matches twice as many IntelMQ events.
-    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u16).range(1..))]
-    constituents: u16,
-}
-
-/// A benchmark that can run on its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum BenchmarkKind {
-    /// Delivery of 1 kB events to two hubs, compared with mosquitto; disk usage.
-    Transfer,
-    /// Latency of urgent objects.
-    Urgent,
-    /// Publishing a feed, and a hub that catches up after an outage.
-    Bulk,
-    /// Publishing one large event, compared with parsing and writing its JSON.
-    Large,
-    /// MISP clients add, pull and search events, and send invalid ones.
-    Misp,
-    /// IntelMQ events are sent, published and collected.
-    Intelmq,
-    /// Searches at two sizes; memory and start time.
-    Reads,
-    /// Cost of the word index when publishing.
-    Words,
-    /// Data lake exports at two sizes, compared with the MISP API; memory usage.
-    Lake,
-    /// Withdrawals one by one, until ten hubs have stopped serving.
-    Withdrawal,
-    /// Alerts one by one, until the webhooks and consoles of nine other hubs have them; also during an import.
-    Alerts,
-    /// Adding, fetching and saving an attachment, compared with `openssl dgst -sha256`; memory usage; alerts during a fetch.
-    Attachments,
-    /// Throughput, memory usage and latency of transfers to another consortium.
-    Bridge,
-    /// Private matching: an offer of `--offered` values, and 1,024 values against ten hubs.
-    Matching,
-    /// Searches and bulk publishing on PostgreSQL, compared with the embedded store. Needs --postgres.
-    Postgres,
-    /// Searches by words, related objects, the report and every page of the console, at `--events`.
-    Console,
-    /// A block list of `--listed` values: first, unchanged, changed and with scores; memory.
-    Blocklist,
-    /// Constituents are imported from CSV, and IntelMQ events are matched against their networks.
-    Constituents,
-}
-
-impl Options {
-    fn wants(&self, part: BenchmarkKind) -> bool {
-        self.only.is_empty() || self.only.contains(&part)
-    }
-}
-
-/// What a run measured. Parts that did not run are null or empty.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct BenchmarkResults {
-    latency: Option<latency::Latency>,
-    throughput: Option<throughput::Throughput>,
-    national: Option<national::MispBenchResults>,
-    transfer: Option<transfer::DeliveryBenchResults>,
-    large: Option<large::LargeEventBenchResults>,
-    intelmq: Option<intelmq::IntelMqBenchResults>,
-    reads: Vec<reads::SearchBenchResults>,
-    words: Option<words::WordIndexBenchResults>,
-    lake: Vec<lake::LakeBenchResults>,
-    withdrawal: Option<withdrawal::WithdrawalBenchResults>,
-    alerts: Option<alerts::AlertBenchResults>,
-    attachments: Option<attachments::AttachmentBenchResults>,
-    bridge: Option<bridge::BridgeBenchResults>,
-    matching: Option<matching::MatchingBenchResults>,
-    postgres: Option<postgres::BackendComparison>,
-    console: Option<console::ConsoleBenchResults>,
-    blocklist: Option<blocklist::BlockListBenchResults>,
-    constituents: Option<constituents::ConstituentBenchResults>,
-    limits: limits::SignatureRates,
-}
 
 /// Measures in a new directory and prints the table.
 pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResults> {
@@ -307,13 +184,6 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
     println!("\nResults");
     story.table(&table::rows(&figures));
     outcome.map(|()| figures)
-}
-
-fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
-    founding::found(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
-    Ok(network)
 }
 
 fn writes(

@@ -5,13 +5,14 @@
 mod answers;
 pub(crate) mod client;
 mod neighbour;
+mod server;
 mod shelf;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use axum::extract::DefaultBodyLimit;
@@ -19,36 +20,22 @@ use axum_server::tls_rustls::RustlsConfig;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::PrivateKeyDer;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::fixture::uuid_of;
 use crate::topology::HubSite;
+pub(crate) use server::MockMispServer;
+use server::{HUB, NEIGHBOUR};
 use shelf::MockMispStore;
 
 const BODY_BYTES_MAX: usize = 128 << 20;
-/// Names of the callers, each of which has an API key.
-const HUB: &str = "hub";
-const NEIGHBOUR: &str = "neighbour";
 
 /// Several servers that run until this is dropped.
 pub(crate) struct MockMispServers {
     pub(crate) all: Vec<Arc<MockMispServer>>,
     runtime: Runtime,
-}
-
-pub(crate) struct MockMispServer {
-    pub(crate) url: String,
-    /// Its certificate, for clients that pin it.
-    pub(crate) certificate_file: PathBuf,
-    /// File with the API key that the hub uses.
-    pub(crate) key_file: PathBuf,
-    certificate: CertificateDer<'static>,
-    keys: BTreeMap<String, &'static str>,
-    shelf: Mutex<MockMispStore>,
-    /// How often it was called, by caller and call.
-    calls: Mutex<BTreeMap<(&'static str, String), usize>>,
 }
 
 impl MockMispServers {
@@ -149,9 +136,5 @@ impl MockMispServer {
     /// How often somebody called, by caller and call.
     pub(crate) fn calls(&self) -> BTreeMap<(&'static str, String), usize> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn shelf(&self) -> MutexGuard<'_, MockMispStore> {
-        self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,12 +1,15 @@
 //! Invented threat intelligence in every format. Names are fictional, and addresses are from the ranges for documentation.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use anyhow::{Context, Result};
+use cresset_sim::random::SeededRandom;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use crate::fixture::uuid_of;
-use crate::sim::random::SeededRandom;
+use crate::hub::Hub;
 
 const ADVISORY: &str = include_str!("../../samples/advisory.json");
 const STIX_GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
@@ -14,6 +17,9 @@ const NETWORKS: [&str; 3] = ["192.0.2", "198.51.100", "203.0.113"];
 const HOSTS: [&str; 10] = ["login", "portal", "cdn", "update", "sso", "files", "mail", "api", "secure", "static"];
 const PRODUCTS: [&str; 5] = ["Pump Controller", "VPN Gateway", "Signal Relay", "Imaging Archive", "Substation RTU"];
 const FLAWS: [&str; 3] = ["Command injection", "Authentication bypass", "Unauthenticated file upload"];
+
+pub(super) const DAYS: u64 = 30;
+pub(super) const DAY_S: i64 = 86_400;
 
 /// An attack that several hubs observe, so that their values overlap.
 pub(super) struct Campaign {
@@ -230,4 +236,10 @@ pub(super) fn advisory(product: &str, flaw: &str, number: u64, now: i64) -> Stri
 /// RFC 3339.
 pub(super) fn time(seconds: i64) -> String {
     jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
+}
+
+pub(super) fn write(hub: &Hub<'_>, name: &str, content: &str) -> Result<PathBuf> {
+    let path = hub.site.directory.join(name);
+    std::fs::write(&path, content).with_context(|| format!("cannot write `{}`", path.display()))?;
+    Ok(path)
 }

@@ -6,20 +6,18 @@ mod alerts;
 mod incident;
 mod invented;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
+use cresset_sim::random::SeededRandom;
 use serde_json::{Value, json};
 
-use self::invented::DemoDataGenerator;
+use self::invented::{DAY_S, DAYS, DemoDataGenerator, write};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::sim::random::SeededRandom;
 
-const DAYS: u64 = 30;
-const DAY_S: i64 = 86_400;
 const SEED: u64 = 2_025_038;
 /// Maximum events per working day for the first three hubs. The pattern repeats for further hubs.
 const EVENTS_A_DAY: [u64; 3] = [6, 3, 5];
@@ -102,10 +100,4 @@ fn leave_work(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
     );
     hub.run(&["contacts", "state", &write(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
     hub.backup(&hub.site.directory.join("backups"))
-}
-
-fn write(hub: &Hub<'_>, name: &str, content: &str) -> Result<PathBuf> {
-    let path = hub.site.directory.join(name);
-    std::fs::write(&path, content).with_context(|| format!("cannot write `{}`", path.display()))?;
-    Ok(path)
 }

@@ -3,7 +3,6 @@
 mod holdings;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -17,14 +16,10 @@ use crate::preload::ShiftedClock;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
-use holdings::HubStateSnapshot;
+use holdings::{AUSTRIA, DEADLINE, HubStateSnapshot, LUXEMBOURG, ask, text};
 
-/// The hub that loses its disk.
-const AUSTRIA: usize = 0;
-const LUXEMBOURG: usize = 1;
 const HUBS: usize = 2;
 const OFFICERS: usize = 3;
-const DEADLINE: Duration = Duration::from_secs(90);
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 /// An audience key serves one day and is kept for seven more.
 const DAYS_UNTIL_EXPIRY: i64 = 9;
@@ -239,14 +234,4 @@ impl<'a> DiskLossScenario<'a> {
         self.wait_for(LUXEMBOURG, &sent)?;
         self.wait_for(AUSTRIA, &received)
     }
-}
-
-/// The JSON response of a command that must end with this exit code.
-fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
-    let output = hub.run(&[&["--json"], arguments].concat(), &[code])?;
-    serde_json::from_slice(&output.stdout).context("invalid JSON")
-}
-
-fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("the path is not UTF-8")
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use cresset_sim::SeededRandom;
 
 use super::{formats, handshake, release_words};
 use crate::answers::PublishedObject;
@@ -14,7 +15,6 @@ use crate::fixture::{self, BEACON_UUID, GREEN_VALUE, GROUP_VALUE, RED_VALUE, UPD
 use crate::founding::{self, FoundedConsortiumIds, GroupPlan};
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal;

@@ -2,83 +2,21 @@
 
 mod canary;
 mod corpus;
+mod publishing;
 mod rule_tools;
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use serde::Deserialize;
 
-use crate::answers::HubRelease;
 use crate::founding;
-use crate::hub::{Hub, PENDING};
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
-
-const PUBLISHER: usize = 0;
-const RECIPIENT: usize = 1;
-const ARRIVAL_DEADLINE: Duration = Duration::from_secs(300);
-
-/// A TLP:GREEN file in `testnet/samples` with one TLP:RED part that holds the word `red-canary`.
-struct Sample {
-    name: &'static str,
-    format: &'static str,
-    text: &'static str,
-}
-
-macro_rules! sample {
-    ($name:literal, $format:literal) => {
-        Sample { name: $name, format: $format, text: include_str!(concat!("../../samples/", $name)) }
-    };
-}
-
-const STIX: Sample = sample!("stix-bundle.json", "stix");
-const CSAF: Sample = sample!("advisory.json", "csaf");
-const YARA: Sample = sample!("rules.yar", "yara");
-const SIGMA: Sample = sample!("rules.yml", "sigma");
-const SAMPLES: [Sample; 6] =
-    [STIX, CSAF, YARA, SIGMA, sample!("intelmq.ndjson", "intelmq"), sample!("indicators.csv", "list")];
-
-impl Sample {
-    fn write(&self, directory: &Path) -> Result<PathBuf> {
-        let path = directory.join(self.name);
-        std::fs::write(&path, self.text)?;
-        Ok(path)
-    }
-}
-
-/// What `cresset publish` says of several files.
-#[derive(Deserialize)]
-struct Report {
-    objects: Vec<Object>,
-    files: Vec<File>,
-}
-
-#[derive(Deserialize)]
-struct Object {
-    uuid: String,
-    version: u64,
-    hubs: Vec<HubRelease>,
-    refused: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct File {
-    path: PathBuf,
-    format: Option<String>,
-    objects: Vec<String>,
-    error: Option<String>,
-}
-
-impl Object {
-    /// The units that each other hub gets.
-    fn released(&self) -> usize {
-        self.hubs.first().filter(|_| self.refused.is_none()).map_or(0, |hub| hub.released.len())
-    }
-}
+use publishing::{
+    ARRIVAL_DEADLINE, CSAF, Object, PUBLISHER, RECIPIENT, SAMPLES, SIGMA, STIX, Sample, YARA, arrives, publish,
+};
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
@@ -98,22 +36,6 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
             .step("YARA-X and pySigma load the rule sets", || rule_tools::load(&story, &network, &python, directory))?;
     }
     network.stop_all()
-}
-
-/// Publishes files at once; some may fail.
-fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<Report> {
-    let mut arguments = vec!["--json", "publish", "--lane", "urgent"];
-    arguments.extend(options.split_whitespace());
-    let output = crate::process::run(hub.command(&arguments).args(files), &[0, 1, PENDING])?;
-    serde_json::from_slice(&output.stdout)
-        .with_context(|| format!("unexpected output: {}", String::from_utf8_lossy(&output.stderr)))
-}
-
-/// Waits until the other hub has all that was released to it.
-fn arrives(network: &mut Network<'_>, report: &Report) -> Result<()> {
-    network.wait_until_equal()?;
-    let Some(last) = report.objects.iter().rfind(|object| object.released() > 0) else { return Ok(()) };
-    network.wait(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.show(&last.uuid)?.map(drop)))
 }
 
 /// For the demo: the first hub shares a STIX bundle and an advisory.

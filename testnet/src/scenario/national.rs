@@ -1,6 +1,7 @@
 //! Tests the national API with real clients. Each kind of account must see exactly what the markings allow, and events must reach
 //! another hub intact.
 
+mod clients;
 mod described;
 mod intelmq;
 mod odd_events;
@@ -10,32 +11,28 @@ mod stix;
 mod writes;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::eventually::eventually;
 use crate::fixture;
-use crate::founding::{self, GroupPlan};
+use crate::founding;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
+use clients::{
+    ARRIVAL_DEADLINE, Events, GROUP, ORGANISATION, PythonClientRunner, ReplayScriptOutput, SMALL_EVENTS,
+    TestAccountCredentials, account, add_account, add_account_of, national_side, skipped,
+};
 
 const AUSTRIA: usize = 0;
 const LUXEMBOURG: usize = 1;
 const HUBS: usize = 2;
 const OFFICERS: usize = 3;
-const GROUP: GroupPlan<'_> = GroupPlan { name: "Layers", members: &["AT", "LU"] };
-/// Small events beside the others, so that lists have pages.
-const SMALL_EVENTS: usize = 25;
-const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
-const ORGANISATION: &str = "CERT Example";
 /// Python with PyMISP; `.ci/pymisp` makes it.
 const PYTHON: &str = "CRESSET_PYMISP";
 /// Python with schemathesis, where `make test-clients` asks for it: its calls take minutes.
@@ -116,12 +113,6 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-/// UUIDs of the event of all layers, and of one for the own organisation only.
-struct Events {
-    layered: String,
-    secret: String,
-}
-
 fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Events> {
     let austria = network.hub(AUSTRIA);
     let events = Events { layered: fixture::uuid_of("layers"), secret: fixture::uuid_of("secret") };
@@ -145,35 +136,8 @@ fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Event
     Ok(events)
 }
 
-/// A Python program that calls a hub.
-struct PythonClientRunner<'a> {
-    python: PathBuf,
-    hub: Hub<'a>,
-    directory: &'a Path,
-}
-
 fn python(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).map(PathBuf::from).filter(|python| python.is_file())
-}
-
-impl PythonClientRunner<'_> {
-    /// Runs a script with `plan` as its input, after adding the hub's URL and certificate.
-    fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
-        (plan["url"], plan["ca"]) = national_side(&self.hub);
-        let file = self.directory.join(name);
-        let plan_file = self.directory.join(format!("{name}.json"));
-        std::fs::write(&file, program)?;
-        std::fs::write(&plan_file, serde_json::to_vec_pretty(&plan)?)?;
-        let output = run_program(Command::new(&self.python).arg(&file).arg(&plan_file), &[0])?;
-        serde_json::from_slice(&output.stdout).context("unexpected output from the client script")
-    }
-}
-
-/// The URL of a hub's national API, and the certificate to pin.
-fn national_side(hub: &Hub<'_>) -> (Value, Value) {
-    let port = hub.site.national_port;
-    let certificate = hub.site.data().join("national/certificate.pem");
-    (json!(format!("https://127.0.0.1:{port}")), json!(certificate))
 }
 
 fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
@@ -237,53 +201,7 @@ fn pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
 }
 
 #[derive(Debug, Deserialize)]
-struct ReplayScriptOutput {
-    repeated: usize,
-}
-
-#[derive(Debug, Deserialize)]
 struct ReadScriptOutput {
     accounts: usize,
     checks: usize,
-}
-
-#[derive(Debug, Deserialize)]
-struct TestAccountCredentials {
-    key: String,
-}
-
-/// Adds an account, and returns its description for the client script.
-fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
-    let added = add_account(hub, name, options)?;
-    let sees_secret = sees.contains(&"strict");
-    let mut hidden: Vec<String> =
-        fixture::LAYERS.iter().filter(|layer| !sees.contains(layer)).map(|layer| fixture::layer_value(layer)).collect();
-    hidden.extend((!sees_secret).then(|| fixture::SECRET_TITLE.to_owned()));
-    let mut values: Vec<String> = sees.iter().map(|layer| fixture::layer_value(layer)).collect();
-    values.sort();
-    Ok(json!({
-        "name": name,
-        "key": added.key,
-        "sees": values,
-        "hidden": hidden,
-        "hidden_tag": (!sees_secret).then_some("tlp:amber+strict"),
-        "sees_secret": sees_secret,
-        "events": SMALL_EVENTS + 1 + usize::from(sees_secret),
-    }))
-}
-
-fn add_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<TestAccountCredentials> {
-    add_account_of(hub, ORGANISATION, name, options)
-}
-
-fn add_account_of(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<TestAccountCredentials> {
-    let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
-    arguments.extend(options.split_whitespace());
-    let output = hub.run(&arguments, &[0])?;
-    serde_json::from_slice(&output.stdout).context("no key for the account")
-}
-
-/// Records a skipped check, or fails if `CRESSET_REQUIRE` lists the requirement.
-fn skipped(what: &str, requirement: &str) -> Result<()> {
-    crate::skip::skip("scenario national", what, requirement)
 }

@@ -5,7 +5,6 @@ mod clients;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
@@ -19,12 +18,12 @@ use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
+use clients::{ARRIVAL_DEADLINE, merge};
 
 const HUBS: usize = 5;
 const OFFICERS: usize = 3;
 /// Events of each country.
 const EVENTS: usize = 4;
-const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 /// Rounds of every hub during which nothing may happen.
 const QUIET_ROUNDS: usize = 5;
 /// The call and status that an idle polling round produces.
@@ -170,13 +169,6 @@ fn take_back(
     let deleted = merge(first.clone(), json!({ "deleted": true, "timestamp": "1790000300" }));
     next("1790000300", [&deleted, &red])?;
     gone(first, &first["value"])
-}
-
-fn merge(mut element: Value, fields: Value) -> Value {
-    for (key, value) in fields.as_object().into_iter().flatten() {
-        element[key] = value.clone();
-    }
-    element
 }
 
 /// An event under TLP:GREEN, with its UUID.

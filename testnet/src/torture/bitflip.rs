@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use cresset_sim::SeededRandom;
 use serde::{Deserialize, Serialize};
 
 use super::clients::{AcknowledgedObject, ClientObservations, Clients};
@@ -16,7 +17,6 @@ use super::{Plan, dice, network_kill, rot};
 use crate::eventually::eventually;
 use crate::network::Network;
 use crate::process::DaemonLifetime;
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 
 /// The hub whose database is corrupted, and a peer whose objects it stores.

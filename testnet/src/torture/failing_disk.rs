@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cresset_sim::SeededRandom;
 use serde::{Deserialize, Serialize};
 
 use super::clients::ClientObservations;
@@ -13,7 +14,6 @@ use super::replica::Replica;
 use super::subject::HubUnderTest;
 use super::{Plan, dice};
 use crate::preload;
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 
 /// Source of the `LD_PRELOAD` library that injects the errors.

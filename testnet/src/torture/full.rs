@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cresset_sim::SeededRandom;
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,6 @@ use super::replica::{self, Replica};
 use super::subject::HubUnderTest;
 use super::{Plan, dice, needs};
 use crate::answers::Log;
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 
 /// The hub's disk: the 64 MiB that it keeps free, and room for what it writes.

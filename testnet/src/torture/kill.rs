@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cresset_sim::SeededRandom;
 use serde::{Deserialize, Serialize};
 
 use super::clients::ClientObservations;
@@ -12,7 +13,6 @@ use super::replica::Replica;
 use super::subject::HubUnderTest;
 use super::{Plan, dice};
 use crate::audit;
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 
 /// Most acknowledgements before the kill.

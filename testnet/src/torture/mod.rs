@@ -12,18 +12,18 @@ mod journal;
 mod kill;
 mod needs;
 mod network_kill;
+mod plan;
 mod powercut;
 mod replica;
 mod rot;
 mod subject;
 mod write_log;
 
-use std::path::Path;
-
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 
-use crate::sim::SeededRandom;
+pub(crate) use plan::Plan;
+use plan::dice;
 
 /// What happens to the hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -40,13 +40,6 @@ pub(crate) enum Torture {
     Full,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Plan<'a> {
-    pub(crate) directory: &'a Path,
-    pub(crate) rounds: usize,
-    pub(crate) seed: u64,
-}
-
 pub(crate) fn one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
     let run = match torture {
         Torture::Kill => kill::run,
@@ -61,10 +54,4 @@ pub(crate) fn one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
 /// Kills one of three connected hubs in each round.
 pub(crate) fn kill_among_three(plan: &Plan<'_>) -> Result<()> {
     network_kill::run(plan.directory, plan.rounds, plan.seed).with_context(|| format!("seed {}", plan.seed))
-}
-
-/// An independent random generator for each round, so that a run can resume at any round.
-fn dice(seed: u64, round: usize) -> SeededRandom {
-    let mut of_seed = SeededRandom::new(seed);
-    SeededRandom::new(of_seed.next() ^ (round as u64).wrapping_mul(0xd6e8_feb8_6659_fd93))
 }

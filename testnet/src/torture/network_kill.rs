@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use cresset_sim::SeededRandom;
 
 use crate::audit;
 use crate::crash::{self, KillPoint};
 use crate::founding;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 

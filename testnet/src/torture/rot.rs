@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-
-use crate::sim::SeededRandom;
+use cresset_sim::SeededRandom;
 
 /// Chance that a change lands near another, as in a bad sector. Only such clusters lose data, because checksums can correct one
 /// byte per block.

@@ -6,8 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-
-use crate::sim::SeededRandom;
+use cresset_sim::SeededRandom;
 
 /// The header: magic, version, number of entries, sector size.
 pub(super) const TITLE_BYTES: usize = 28;

@@ -1,12 +1,12 @@
 //! Creates one of each kind of hub state, and compares it before and after the disk loss.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::{AUSTRIA, DEADLINE, LUXEMBOURG, ask, text};
 use crate::fixture;
 use crate::hub::{Hub, PENDING};
 use crate::misp::client::Client;
@@ -20,6 +20,11 @@ when { principal.country == "EE" };
 "#;
 const CONTACTS: &str = "[[contact]]\nrole = \"duty-officer\"\nname = \"Duty desk\"\nphones = [\"+43 1 555 0100\"]\n\
                         emails = [\"duty@hub.at.example\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n";
+
+/// The hub that loses its disk.
+pub(super) const AUSTRIA: usize = 0;
+pub(super) const LUXEMBOURG: usize = 1;
+pub(super) const DEADLINE: Duration = Duration::from_secs(90);
 
 /// What Austria held when it was backed up.
 pub(super) struct HubStateSnapshot {
@@ -103,4 +108,14 @@ pub(super) fn adopt_policy(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("national.cedar");
     std::fs::write(&file, POLICY)?;
     hub.run(&["policy", "adopt", text(&file)?, "--reason", "exercise"], &[0]).map(drop)
+}
+
+/// The JSON response of a command that must end with this exit code.
+pub(super) fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
+    let output = hub.run(&[&["--json"], arguments].concat(), &[code])?;
+    serde_json::from_slice(&output.stdout).context("invalid JSON")
+}
+
+pub(super) fn text(path: &Path) -> Result<&str> {
+    path.to_str().context("the path is not UTF-8")
 }

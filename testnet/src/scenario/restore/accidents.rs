@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::Result;
+use cresset_sim::SeededRandom;
 
 use crate::crash::{self, AcknowledgedPublishes};
 use crate::disk;
 use crate::network::Network;
 use crate::process::Programs;
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 

@@ -11,13 +11,13 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::ValueEnum;
+use cresset_sim::SeededRandom;
 
 use crate::audit;
 use crate::founding;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
 use crate::process::{DaemonLifetime, Programs};
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 

@@ -1,11 +1,11 @@
 //! MISP servers as the hubs' clients: one pushes an event to a hub, and another pulls it from the next hub.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{ARRIVAL_DEADLINE, merge};
 use crate::eventually::eventually;
 use crate::fixture::{self, uuid_of};
 use crate::hub::Hub;
@@ -26,6 +26,8 @@ const VERSIONS: [Version; 5] = [
     (|event| event["EventReport"] = json!([]), 3),
     (|event| event["Tag"] = json!([{ "name": "tlp:red" }]), 4),
 ];
+
+pub(super) const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 
 pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
     let servers = MockMispServers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
@@ -65,4 +67,11 @@ fn authored() -> (String, Value) {
     event["Object"] = json!([merge(element("domain-ip"), json!({ "Attribute": [attribute(in_object)] }))]);
     event["EventReport"] = json!([merge(element("report"), json!({ "content": report }))]);
     (uuid, event)
+}
+
+pub(super) fn merge(mut element: Value, fields: Value) -> Value {
+    for (key, value) in fields.as_object().into_iter().flatten() {
+        element[key] = value.clone();
+    }
+    element
 }

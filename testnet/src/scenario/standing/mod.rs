@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cresset_sim::SeededRandom;
 use jiff::Timestamp;
 
 use self::cuts::DisconnectTimes;
@@ -17,7 +18,6 @@ use crate::logged::logged;
 use crate::network::Network;
 use crate::officers::Officers;
 use crate::process::{DaemonLifetime, Programs};
-use crate::sim::SeededRandom;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 

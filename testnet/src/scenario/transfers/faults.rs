@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use cresset_sim::SeededRandom;
 use serde_json::{Value, json};
 
 use super::spool::FileInTransit;
@@ -11,7 +12,6 @@ use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::preload::ShiftedClock;
-use crate::sim::SeededRandom;
 use crate::{fixture, skip, withdrawal};
 
 /// Each change makes a file. The last one always arrives: only a later file shows a gap.

@@ -1,0 +1,21 @@
+//! The hubs that the benchmarks run on.
+
+use anyhow::Result;
+
+use crate::founding;
+use crate::network::Network;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
+use crate::topology::Topology;
+
+pub(super) const OFFICERS: usize = 3;
+pub(super) const PUBLISHER: usize = 0;
+pub(super) const AWAY: usize = 1;
+pub(super) const READER: usize = 2;
+
+pub(super) fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+    founding::found(story, programs, topology, None)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
+    Ok(network)
+}

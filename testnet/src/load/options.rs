@@ -1,0 +1,103 @@
+//! The options that select and size the benchmarks.
+
+use clap::{Args, ValueEnum};
+
+/// What to measure, and with how much load.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Benchmarks to run, separated by commas; all by default.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    pub(super) only: Vec<BenchmarkKind>,
+    /// Events that the hub holds for the second round of searches.
+    #[arg(long, default_value_t = 1_000_000)]
+    pub(super) events: usize,
+    /// Events stored for the first round of searches.
+    #[arg(long, default_value_t = 10_000)]
+    pub(super) baseline: usize,
+    /// Attributes per event in the search benchmark.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) attributes: u16,
+    /// Number of latency samples in `urgent`, `withdrawal`, `alerts`, `attachments` and `bridge` (which uses at most 20).
+    #[arg(long, default_value_t = 200)]
+    pub(super) urgent: usize,
+    /// Objects of the parts `transfer`, `bulk`, `words` and `alerts`.
+    #[arg(long, default_value_t = 20_000)]
+    pub(super) bulk: usize,
+    /// Events that a MISP client pulls.
+    #[arg(long, default_value_t = 1_000)]
+    pub(super) pulled: usize,
+    /// Attributes of one large event.
+    #[arg(long, default_value_t = 20_000)]
+    pub(super) large: usize,
+    /// IntelMQ events that are sent in batches.
+    #[arg(long, default_value_t = 200_000)]
+    pub(super) intelmq: usize,
+    /// Servers for the part `postgres`, as HOST:PORT separated by commas; user cresset, database postgres.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_if_eq("only", "postgres"))]
+    pub(super) postgres: Vec<String>,
+    /// Observables of the first export to a lake; the second has ten times as many.
+    #[arg(long, default_value_t = 200_000)]
+    pub(super) observables: usize,
+    /// Size of the attachment in MiB. Needs three times as much disk space.
+    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u64).range(1..65_536))]
+    pub(super) mib: u64,
+    /// Objects that cross the bridge.
+    #[arg(long, default_value_t = 100_000)]
+    pub(super) bridged: usize,
+    /// Values of the large offer in private matching.
+    #[arg(long, default_value_t = 1_000_000)]
+    pub(super) offered: usize,
+    /// Values of the block list.
+    #[arg(long, default_value_t = 1_000_000)]
+    pub(super) listed: usize,
+    /// Accounts of the part `constituents`, which matches twice as many IntelMQ events.
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) constituents: u16,
+}
+
+/// A benchmark that can run on its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum BenchmarkKind {
+    /// Delivery of 1 kB events to two hubs, compared with mosquitto; disk usage.
+    Transfer,
+    /// Latency of urgent objects.
+    Urgent,
+    /// Publishing a feed, and a hub that catches up after an outage.
+    Bulk,
+    /// Publishing one large event, compared with parsing and writing its JSON.
+    Large,
+    /// MISP clients add, pull and search events, and send invalid ones.
+    Misp,
+    /// IntelMQ events are sent, published and collected.
+    Intelmq,
+    /// Searches at two sizes; memory and start time.
+    Reads,
+    /// Cost of the word index when publishing.
+    Words,
+    /// Data lake exports at two sizes, compared with the MISP API; memory usage.
+    Lake,
+    /// Withdrawals one by one, until ten hubs have stopped serving.
+    Withdrawal,
+    /// Alerts one by one, until the webhooks and consoles of nine other hubs have them; also during an import.
+    Alerts,
+    /// Adding, fetching and saving an attachment, compared with `openssl dgst -sha256`; memory usage; alerts during a fetch.
+    Attachments,
+    /// Throughput, memory usage and latency of transfers to another consortium.
+    Bridge,
+    /// Private matching: an offer of `--offered` values, and 1,024 values against ten hubs.
+    Matching,
+    /// Searches and bulk publishing on PostgreSQL, compared with the embedded store. Needs --postgres.
+    Postgres,
+    /// Searches by words, related objects, the report and every page of the console, at `--events`.
+    Console,
+    /// A block list of `--listed` values: first, unchanged, changed and with scores; memory.
+    Blocklist,
+    /// Constituents are imported from CSV, and IntelMQ events are matched against their networks.
+    Constituents,
+}
+
+impl Options {
+    pub(super) fn wants(&self, part: BenchmarkKind) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+}

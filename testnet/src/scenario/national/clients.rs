@@ -1,0 +1,105 @@
+//! Running clients against a hub's national side: their accounts, and the events that they should see.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::fixture;
+use crate::founding::GroupPlan;
+use crate::hub::Hub;
+use crate::process::run as run_program;
+
+pub(super) const GROUP: GroupPlan<'_> = GroupPlan { name: "Layers", members: &["AT", "LU"] };
+/// Small events beside the others, so that lists have pages.
+pub(super) const SMALL_EVENTS: usize = 25;
+pub(super) const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const ORGANISATION: &str = "CERT Example";
+
+/// UUIDs of the event of all layers, and of one for the own organisation only.
+pub(super) struct Events {
+    pub(super) layered: String,
+    pub(super) secret: String,
+}
+
+/// A Python program that calls a hub.
+pub(super) struct PythonClientRunner<'a> {
+    pub(super) python: PathBuf,
+    pub(super) hub: Hub<'a>,
+    pub(super) directory: &'a Path,
+}
+
+impl PythonClientRunner<'_> {
+    /// Runs a script with `plan` as its input, after adding the hub's URL and certificate.
+    pub(super) fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
+        (plan["url"], plan["ca"]) = national_side(&self.hub);
+        let file = self.directory.join(name);
+        let plan_file = self.directory.join(format!("{name}.json"));
+        std::fs::write(&file, program)?;
+        std::fs::write(&plan_file, serde_json::to_vec_pretty(&plan)?)?;
+        let output = run_program(Command::new(&self.python).arg(&file).arg(&plan_file), &[0])?;
+        serde_json::from_slice(&output.stdout).context("unexpected output from the client script")
+    }
+}
+
+/// The URL of a hub's national API, and the certificate to pin.
+pub(super) fn national_side(hub: &Hub<'_>) -> (Value, Value) {
+    let port = hub.site.national_port;
+    let certificate = hub.site.data().join("national/certificate.pem");
+    (json!(format!("https://127.0.0.1:{port}")), json!(certificate))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ReplayScriptOutput {
+    pub(super) repeated: usize,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TestAccountCredentials {
+    pub(super) key: String,
+}
+
+/// Adds an account, and returns its description for the client script.
+pub(super) fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
+    let added = add_account(hub, name, options)?;
+    let sees_secret = sees.contains(&"strict");
+    let mut hidden: Vec<String> =
+        fixture::LAYERS.iter().filter(|layer| !sees.contains(layer)).map(|layer| fixture::layer_value(layer)).collect();
+    hidden.extend((!sees_secret).then(|| fixture::SECRET_TITLE.to_owned()));
+    let mut values: Vec<String> = sees.iter().map(|layer| fixture::layer_value(layer)).collect();
+    values.sort();
+    Ok(json!({
+        "name": name,
+        "key": added.key,
+        "sees": values,
+        "hidden": hidden,
+        "hidden_tag": (!sees_secret).then_some("tlp:amber+strict"),
+        "sees_secret": sees_secret,
+        "events": SMALL_EVENTS + 1 + usize::from(sees_secret),
+    }))
+}
+
+pub(super) fn add_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<TestAccountCredentials> {
+    add_account_of(hub, ORGANISATION, name, options)
+}
+
+pub(super) fn add_account_of(
+    hub: &Hub<'_>,
+    organisation: &str,
+    name: &str,
+    options: &str,
+) -> Result<TestAccountCredentials> {
+    let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
+    arguments.extend(options.split_whitespace());
+    let output = hub.run(&arguments, &[0])?;
+    serde_json::from_slice(&output.stdout).context("no key for the account")
+}
+
+/// Records a skipped check, or fails if `CRESSET_REQUIRE` lists the requirement.
+pub(super) fn skipped(what: &str, requirement: &str) -> Result<()> {
+    crate::skip::skip("scenario national", what, requirement)
+}
