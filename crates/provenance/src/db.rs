@@ -21,8 +21,9 @@ use cresset_protocol::codec;
 use crate::error::{PostgresError, Result, StoreError};
 use crate::postgres::Databases;
 use crate::schema::{Cf, last_number};
+use options::CommitMode;
 
-pub(crate) use batch::{Batch, ChangePosition};
+pub(crate) use batch::{Batch, ChangePosition, next_number, next_numbers};
 use counts::Counters;
 pub use counts::StoreCounts;
 pub(crate) use damaged::{FileRepairOutcome, UnreadableRange, repair_db_files};
@@ -58,14 +59,6 @@ pub(crate) struct Db {
 enum Backend {
     Embedded(RocksBackend),
     Postgres(Databases),
-}
-
-/// How durable a batch is when its commit returns.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CommitMode {
-    Synced,
-    Unsynced,
-    Unlogged,
 }
 
 /// A value that is stored as CBOR.
@@ -298,21 +291,4 @@ pub(crate) fn decode_row<T: CborRow>(cf: Cf, bytes: &[u8]) -> Result<T> {
 /// Decodes a row whose key ends with a number. `id` wraps that number, for example in a `LeafIndex`.
 pub(crate) fn decode_numbered<N, T: CborRow>(cf: Cf, (key, value): Row, id: fn(u64) -> N) -> Result<(N, T)> {
     Ok((id(last_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
-}
-
-/// The next free number of a counter in `meta`, taken within `batch`.
-pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &'static str) -> Result<u64> {
-    next_numbers(batch, counter, 1)
-}
-
-/// Reserves `count` consecutive numbers of a counter, and returns the first.
-pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &'static str, count: u64) -> Result<u64> {
-    let parse = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" });
-    let next = match batch.counters.get(counter) {
-        Some(next) => *next,
-        None => batch.db().get(Cf::Meta, counter)?.map(parse).transpose()?.map_or(0, u64::from_be_bytes),
-    };
-    batch.counters.insert(counter, next + count);
-    batch.put(Cf::Meta, counter, (next + count).to_be_bytes());
-    Ok(next)
 }

@@ -5,7 +5,7 @@ mod relayed;
 use std::io::Write;
 use std::sync::Arc;
 
-use cresset_protocol::ids::{HeaderDigest, LogId, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::db::{Batch, Db, StoredBytes};
@@ -13,11 +13,24 @@ use crate::error::{Result, StoreError};
 use crate::keys::Keys;
 use crate::large::{CiphertextReader, MEMORY_BYTES_MAX, SpoolWriter, SpooledBytes};
 use crate::logs::Logs;
+use crate::objects::EnvelopeKey;
 use crate::schema::{Cf, Key};
 
-pub(crate) use relayed::{EnvelopeSourceLeaf, RelayedEnvelope};
+pub(crate) use relayed::RelayedEnvelope;
 
 pub use self::EnvelopeRetention as EnvelopeHolding; // former name
+
+/// The leaf whose stored object an envelope is re-encrypted from.
+#[derive(Debug, Encode, Decode)]
+#[cbor(array)]
+pub(crate) struct EnvelopeSourceLeaf {
+    #[n(0)]
+    pub(crate) log: u32,
+    #[n(1)]
+    pub(crate) index: LeafIndex,
+    #[n(2)]
+    pub(crate) key: EnvelopeKey,
+}
 
 /// Why an envelope is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

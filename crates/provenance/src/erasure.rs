@@ -9,16 +9,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hmac;
 use cresset_crypto::random_bytes;
 use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
-use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError, if_readable};
 use crate::files::{create_private, read_if_present, sync_folder, write_whole};
 use crate::postgres::KeySlots;
 use crate::schema::SLOTS_PER_SEGMENT;
+use segments::{ERASED, KEY_BYTES, SLOT_BYTES, TAG_BYTES, damaged, slot_offset};
 
 mod attached;
 mod compression;
@@ -30,11 +31,24 @@ pub(crate) mod segments;
 
 pub(crate) use context::EncryptionContext;
 pub(crate) use piece_cipher::PieceCipher;
+pub use segments::DataKeyId;
 
-/// Names one data key; never re-used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-#[cbor(transparent)]
-pub struct DataKeyId(#[n(0)] pub u64);
+/// Keys derived from the key-encryption key. They are not stored, so backups and token changes need not handle them.
+pub(crate) struct DerivedKeys {
+    /// Hashes index terms.
+    pub(crate) index: hmac::Key,
+    /// Encrypts cursors of the change feed.
+    pub(crate) cursor: hmac::Key,
+}
+
+impl DerivedKeys {
+    fn new(kek: &[u8]) -> Self {
+        let kek = hmac::Key::new(hmac::HMAC_SHA256, kek);
+        let derive =
+            |label: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&kek, &AT_REST.message(&[label])).as_ref());
+        Self { index: derive(b"index key"), cursor: derive(b"cursor key") }
+    }
+}
 
 /// The key for one payload. It exists only in memory until [`DataKeys::keep`].
 pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
@@ -45,7 +59,7 @@ pub struct DataKeys {
     /// On PostgreSQL, used instead of the files in `dir`.
     rows: Option<KeySlots>,
     kek: LessSafeKey,
-    pub(crate) derived: attached::DerivedKeys,
+    pub(crate) derived: DerivedKeys,
     next: Mutex<u64>,
 }
 
@@ -53,12 +67,6 @@ pub struct DataKeys {
 pub(crate) const KEK: &str = "kek";
 /// File that marks data keys which came from a backup.
 pub(crate) const RESTORED: &str = "restored";
-const KEY_BYTES: usize = 32;
-const TAG_BYTES: usize = 16;
-const SLOT_BYTES: usize = NONCE_LEN + KEY_BYTES + TAG_BYTES;
-const SEGMENT_DIGITS: usize = 8;
-/// Fills the slot of a destroyed key. Slots never used hold zeroes.
-const ERASED: u8 = 0xff;
 
 impl DataKeys {
     /// Opens the directory, or creates it with a fresh key that `keys` wraps under `name`.
@@ -85,7 +93,7 @@ impl DataKeys {
     }
 
     fn with_kek(kek: &[u8], dir: &Path, rows: Option<KeySlots>, next: u64) -> Result<Self> {
-        let derived = attached::DerivedKeys::new(kek);
+        let derived = DerivedKeys::new(kek);
         let kek = gcm(kek).ok_or_else(|| damaged(dir))?;
         Ok(Self { dir: dir.to_owned(), rows, kek, derived, next: Mutex::new(next) })
     }
@@ -290,16 +298,8 @@ fn next_slot(dir: &Path) -> Result<u64> {
     Ok(segment * SLOTS_PER_SEGMENT + used)
 }
 
-fn slot_offset(id: u64) -> u64 {
-    (id % SLOTS_PER_SEGMENT) * SLOT_BYTES as u64
-}
-
 fn slot_context(id: u64) -> Vec<u8> {
     AT_REST.message(&[b"slot", &id.to_be_bytes()])
-}
-
-fn damaged(dir: &Path) -> StoreError {
-    StoreError::DataKeys { path: dir.to_owned() }
 }
 
 fn random<const N: usize>(dir: &Path) -> Result<[u8; N]> {

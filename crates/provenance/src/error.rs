@@ -241,3 +241,9 @@ pub(crate) fn if_readable<T>(result: Result<T>) -> Result<Option<T>> {
 
 /// Result of a store operation.
 pub type Result<T, E = StoreError> = std::result::Result<T, E>;
+
+impl From<PostgresError> for StoreError {
+    fn from(error: PostgresError) -> Self {
+        Self::Postgres(error)
+    }
+}

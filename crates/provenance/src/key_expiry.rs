@@ -8,8 +8,8 @@ use cresset_protocol::log::entry::Entry;
 
 use crate::error::{Result, StoreError};
 use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, context};
-use crate::logs::bundles::BUNDLE_LEAVES;
 use crate::logs::inbox;
+use crate::logs::tree::BUNDLE_LEAVES;
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 

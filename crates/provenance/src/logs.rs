@@ -22,8 +22,7 @@ use minicbor::{Decode, Encode};
 
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
-use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::tree::{EdgeTiles, LogTree};
+use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, LogTree};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LogNumber, last_number};
 

@@ -1,28 +1,27 @@
 //! CTI objects that were published here or admitted from others: records, and payloads encrypted at rest.
 
+mod handle;
 mod lost_copies;
 mod payload;
 mod payload_reader;
-
-use std::sync::Arc;
 
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::catalog::entry::{self, StoredEntry};
-use crate::catalog::{Catalog, ChangeKind, VersionDetails, feed};
-use crate::db::{Batch, Db, StoredBytes, decode_row};
-use crate::erasure::{DataKeyId, EncryptionContext};
+use crate::catalog::{ChangeKind, VersionDetails, feed};
+use crate::db::{Batch, StoredBytes, decode_row};
+use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
-use crate::keys::Keys;
-use crate::logs::Logs;
 use crate::record::time_key;
 use crate::schema::{Cf, Key, LogNumber};
 
 /// Deprecated name of [`ObjectStatus`]. Not a type alias, so that its variants can still be imported.
 pub use crate::record::ObjectStatus as ObjectStanding;
 pub use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
+pub use handle::Objects;
+pub(crate) use handle::payload_context;
 pub(crate) use payload::EnvelopeKey;
 pub use payload::{NewPayload, PayloadWriter};
 pub use payload_reader::PayloadReader;
@@ -40,14 +39,6 @@ pub struct NewObject {
 
 /// Longest indexed value; longer ones are indexed by their beginning.
 pub const OBSERVABLE_BYTES_MAX: usize = 512;
-
-/// Records and encrypted payloads of objects.
-pub struct Objects {
-    pub(crate) db: Arc<Db>,
-    pub(crate) logs: Arc<Logs>,
-    pub(crate) keys: Arc<Keys>,
-    pub(crate) catalog: Arc<Catalog>,
-}
 
 impl Objects {
     /// One object's record.
@@ -252,12 +243,6 @@ pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRec
     batch.delete(Cf::Object, key);
     batch.delete(Cf::ObjectByTime, time_key(key, record));
     entry::delete(batch, key)
-}
-
-/// Binds a payload's ciphertext to its object. Omits the leaf index, which is not yet known when this hub encrypts its own object.
-pub(crate) fn payload_context(object: &ObjectRef) -> EncryptionContext {
-    let ObjectRef { uuid, version, log, .. } = object;
-    EncryptionContext::new(&[b"payload", uuid.as_bytes(), &version.0.to_be_bytes(), log.as_bytes()])
 }
 
 pub(crate) fn clipped(value: &str) -> &str {

@@ -7,8 +7,6 @@
 
 mod side;
 
-use std::path::Path;
-
 use cresset_crypto::random_bytes;
 use thiserror::Error;
 
@@ -20,23 +18,14 @@ use crate::postgres::Snapshot;
 use crate::schema::Cf;
 use side::{MigrationPart, MigrationSide};
 
+pub use side::EmbeddedStorePaths;
+
 pub use self::{
     EmbeddedStorePaths as Embedded, MigrationPhase as Phase, MigrationProgress as Progress, MigrationTotals as Totals,
 }; // former names
 
 /// Rows are written, and progress is reported, in steps of this size.
 const STEP_BYTES: usize = 2 << 20;
-
-/// The directories of an embedded store.
-#[derive(Clone, Copy, Debug)]
-pub struct EmbeddedStorePaths<'a> {
-    /// The database, `db/`.
-    pub database: &'a Path,
-    /// The data keys, `erase/`.
-    pub data_keys: &'a Path,
-    /// The anti-rollback fence files, `fence/`.
-    pub fences: &'a Path,
-}
 
 /// The two passes over the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

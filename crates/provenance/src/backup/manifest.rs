@@ -7,12 +7,14 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
 
-use super::POOL;
 use crate::error::Result;
 use crate::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, read_checksummed, write_checksummed};
 use crate::store::StoreIdentity;
 
 const FILE: &str = "manifest.cbor";
+
+/// Directory of the files that all backups share.
+pub(super) const POOL: &str = "files";
 
 /// The description and file list of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -26,6 +26,7 @@ use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_f
 use crate::postgres::{Databases, Snapshot};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
+use manifest::POOL;
 
 pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupFileLocation, BackupManifest};
@@ -35,8 +36,6 @@ pub use self::{
     BackupFileLocation as Place, BackupOutcome as Backup, RestoreOutcome as Restored, StagedRestore as Staged,
 }; // former names
 
-/// Directory of the files that all backups share.
-const POOL: &str = "files";
 /// The backup format version. Version 1 did not include data keys.
 const LAYOUT: u16 = 2;
 /// The format version of PostgreSQL backups: like version 2, with `rows/` instead of `db/`.

@@ -9,7 +9,7 @@ use rocksdb::WriteBatch;
 use super::embedded::RocksBackend;
 use super::{Backend, CommitMode, Db};
 use crate::db::{PiecesGuard, PiecesId, PiecesRef};
-use crate::error::Result;
+use crate::error::{Result, StoreError};
 use crate::postgres::{Durability, PgTables, PostgresBatch};
 use crate::schema::{Cf, range_end};
 
@@ -174,4 +174,21 @@ impl<'a> Batch<'a> {
         }
         Ok(())
     }
+}
+
+/// The next free number of a counter in `meta`, taken within `batch`.
+pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &'static str) -> Result<u64> {
+    next_numbers(batch, counter, 1)
+}
+
+/// Reserves `count` consecutive numbers of a counter, and returns the first.
+pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &'static str, count: u64) -> Result<u64> {
+    let parse = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" });
+    let next = match batch.counters.get(counter) {
+        Some(next) => *next,
+        None => batch.db().get(Cf::Meta, counter)?.map(parse).transpose()?.map_or(0, u64::from_be_bytes),
+    };
+    batch.counters.insert(counter, next + count);
+    batch.put(Cf::Meta, counter, (next + count).to_be_bytes());
+    Ok(next)
 }

@@ -7,6 +7,14 @@ use rocksdb::{
 
 use crate::schema::Cf;
 
+/// How durable a batch is when its commit returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CommitMode {
+    Synced,
+    Unsynced,
+    Unlogged,
+}
+
 /// Memory and file limits.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {

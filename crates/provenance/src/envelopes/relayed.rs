@@ -5,31 +5,18 @@
 
 use cresset_crypto::envelope::reencrypt;
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{HeaderDigest, LeafIndex, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, UnixSeconds};
 use cresset_protocol::object::publish_share::PublishShare;
-use minicbor::{Decode, Encode};
 
-use super::{EnvelopeRetention, Envelopes, StatusRow};
+use super::{EnvelopeRetention, EnvelopeSourceLeaf, Envelopes, StatusRow};
 use crate::db::{Batch, Row, StoredBytes, decode_row};
 use crate::error::{Result, StoreError, if_readable};
-use crate::objects::{EnvelopeKey, payload_context};
+use crate::objects::payload_context;
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
 use crate::schema::{Cf, Key, LogNumber, last_number};
 
 /// First key byte of the [`Cf::EnvelopeExpiry`] rows for envelopes that are re-encrypted on demand. Other keys start with a time.
 const RUN: u8 = 0xff;
-
-/// The leaf whose stored object an envelope is re-encrypted from.
-#[derive(Debug, Encode, Decode)]
-#[cbor(array)]
-pub(crate) struct EnvelopeSourceLeaf {
-    #[n(0)]
-    pub(crate) log: u32,
-    #[n(1)]
-    pub(crate) index: LeafIndex,
-    #[n(2)]
-    pub(crate) key: EnvelopeKey,
-}
 
 /// Another hub's envelope, ready to be stored.
 pub(crate) struct RelayedEnvelope {

@@ -1,29 +1,10 @@
 //! Keys that are derived from the key-encryption key, and small secrets that share the data key of a payload.
 
-use aws_lc_rs::hmac;
-use cresset_protocol::domain::AT_REST;
 use zeroize::Zeroizing;
 
 use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, damaged, segments, slot_context};
 use crate::error::Result;
 use crate::schema::{SLOTS_PER_SEGMENT, last_number};
-
-/// Keys derived from the key-encryption key. They are not stored, so backups and token changes need not handle them.
-pub(crate) struct DerivedKeys {
-    /// Hashes index terms.
-    pub(crate) index: hmac::Key,
-    /// Encrypts cursors of the change feed.
-    pub(crate) cursor: hmac::Key,
-}
-
-impl DerivedKeys {
-    pub(super) fn new(kek: &[u8]) -> Self {
-        let kek = hmac::Key::new(hmac::HMAC_SHA256, kek);
-        let derive =
-            |label: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&kek, &AT_REST.message(&[label])).as_ref());
-        Self { index: derive(b"index key"), cursor: derive(b"cursor key") }
-    }
-}
 
 impl DataKeys {
     pub(crate) fn stored(&self, id: DataKeyId) -> Result<DataKey> {

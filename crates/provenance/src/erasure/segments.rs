@@ -6,10 +6,23 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, slot_offset};
+use aws_lc_rs::aead::NONCE_LEN;
+use minicbor::{Decode, Encode};
+
 use crate::error::{Result, StoreError};
 use crate::files::{entries, private, sync_folder};
 use crate::schema::SLOTS_PER_SEGMENT;
+
+/// Names one data key; never re-used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub struct DataKeyId(#[n(0)] pub u64);
+pub(super) const KEY_BYTES: usize = 32;
+pub(super) const TAG_BYTES: usize = 16;
+pub(super) const SLOT_BYTES: usize = NONCE_LEN + KEY_BYTES + TAG_BYTES;
+const SEGMENT_DIGITS: usize = 8;
+/// Fills the slot of a destroyed key. Slots never used hold zeroes.
+pub(super) const ERASED: u8 = 0xff;
 
 /// The segments in a directory, by number. A missing directory has none.
 pub(crate) fn list(dir: &Path) -> Result<BTreeMap<u64, PathBuf>> {
@@ -34,9 +47,7 @@ pub(crate) fn read_slot(dir: &Path, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
     let path = path(dir, id.0 / SLOTS_PER_SEGMENT);
     let mut slot = [0; SLOT_BYTES];
     match File::open(&path).and_then(|file| file.read_exact_at(&mut slot, slot_offset(id.0))) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => {
-            Err(super::damaged(dir))
-        }
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => Err(damaged(dir)),
         Err(error) => Err(StoreError::io(&path)(error)),
         Ok(()) => holding_a_key(dir, slot),
     }
@@ -45,7 +56,7 @@ pub(crate) fn read_slot(dir: &Path, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
 pub(super) fn holding_a_key(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; SLOT_BYTES]> {
     match slot {
         _ if is_filled_with(&slot, ERASED) => Err(StoreError::Erased),
-        _ if is_filled_with(&slot, 0) => Err(super::damaged(dir)),
+        _ if is_filled_with(&slot, 0) => Err(damaged(dir)),
         _ => Ok(slot),
     }
 }
@@ -92,4 +103,12 @@ pub(crate) fn supersedes(newer: &[u8], older: &[u8]) -> bool {
 
 fn is_filled_with(slot: &[u8], byte: u8) -> bool {
     slot.iter().all(|found| *found == byte)
+}
+
+pub(super) fn slot_offset(id: u64) -> u64 {
+    (id % SLOTS_PER_SEGMENT) * SLOT_BYTES as u64
+}
+
+pub(super) fn damaged(dir: &Path) -> StoreError {
+    StoreError::DataKeys { path: dir.to_owned() }
 }

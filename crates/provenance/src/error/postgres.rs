@@ -3,9 +3,8 @@
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
-use crate::error::StoreError;
-
-/// An error of the PostgreSQL back end. A [`Store`](crate::Store) returns it as [`StoreError::Postgres`].
+/// An error of the PostgreSQL back end. A [`Store`](crate::Store) returns it as
+/// [`StoreError::Postgres`](crate::StoreError::Postgres).
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 #[error("{}", self.problem())]
@@ -144,11 +143,5 @@ impl Diagnostic for PostgresError {
             ),
             Self::Settings { .. } => Problem::new(self),
         }
-    }
-}
-
-impl From<PostgresError> for StoreError {
-    fn from(error: PostgresError) -> Self {
-        Self::Postgres(error)
     }
 }

@@ -14,8 +14,8 @@ use super::report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePar
 use super::{FsckOptions, FsckProgress};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
-use crate::logs::bundles::{BUNDLE_LEAVES, StoredRow};
-use crate::logs::tree::{EdgeTiles, hashes_in_tree, stored_tile};
+use crate::logs::bundles::StoredRow;
+use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, hashes_in_tree, stored_tile};
 use crate::logs::{LogRecord, StoredHead};
 use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;

@@ -5,16 +5,15 @@
 
 mod companions;
 mod leaves;
+mod options;
 mod rebuild;
 mod repair;
 mod report;
 
-use cresset_protocol::ids::{ConsortiumId, LogId};
-
 use crate::error::Result;
-use crate::logs::StoredHead;
 use crate::store::Store;
 
+pub use options::{FsckOptions, FsckProgress};
 pub use repair::RepairOutcome;
 pub use report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
 
@@ -22,29 +21,6 @@ pub use self::{
     DamageKind as Fault, FsckOptions as Fsck, FsckProgress as Progress, RepairAction as Remedy,
     RepairOutcome as Repair, StoreFinding as Finding, StorePart as Part,
 }; // former names
-
-/// Parameters of a store check.
-pub struct FsckOptions<'a> {
-    /// The consortium.
-    pub consortium: ConsortiumId,
-    /// The log that this hub writes.
-    pub own: LogId,
-    /// Returns whether a checkpoint is signed by the keys that the roster lists for its log.
-    pub is_signed: &'a (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
-    /// Called with progress updates.
-    pub progress: &'a (dyn Fn(FsckProgress<'_>) + Sync),
-}
-
-/// The progress of a store check.
-#[derive(Clone, Copy, Debug)]
-pub struct FsckProgress<'a> {
-    /// The part being checked: a log's origin, `envelopes`, `objects` or `indexes`.
-    pub part: &'a str,
-    /// Leaves, envelopes or objects seen.
-    pub done: u64,
-    /// The total, if known in advance.
-    pub total: Option<u64>,
-}
 
 impl Store {
     /// Checks the whole store. Damage is reported as a finding, not as an error.

@@ -3,17 +3,14 @@
 use std::ops::Range;
 
 use cresset_protocol::ids::LeafIndex;
-use cresset_protocol::limits::PACKAGE_LEAVES;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{LEAF_BYTES, Leaf};
 
+use super::tree::BUNDLE_LEAVES;
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::schema::{Cf, Key, LogNumber, last_number};
-
-/// Leaves per stored bundle.
-pub(crate) const BUNDLE_LEAVES: u64 = PACKAGE_LEAVES;
 
 impl Logs {
     /// Writes leaves: each complete bundle of 256 as one row, and the remainder as one row per leaf.

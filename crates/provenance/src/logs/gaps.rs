@@ -7,8 +7,7 @@ use cresset_protocol::log::entry::Entry;
 
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::tree::hashes_in_tree;
+use crate::logs::tree::{BUNDLE_LEAVES, hashes_in_tree};
 use crate::schema::{Cf, Key, LogNumber, last_number};
 
 impl Logs {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{LeafIndex, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use super::bundles::BUNDLE_LEAVES;
+use super::tree::BUNDLE_LEAVES;
 use crate::db::{Batch, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, LogNumber, last_number};

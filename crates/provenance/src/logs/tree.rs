@@ -3,7 +3,6 @@
 //! A tile holds 256 hashes of one level; level L of tiles is level 8·L of the tree (C2SP tlog-tiles). Full tiles never
 //! change; the one tile per level that is not full yet, the *edge*, is rewritten with every commit.
 
-use crate::logs::bundles::BUNDLE_LEAVES;
 use std::ops::Range;
 
 use std::cell::RefCell;
@@ -11,6 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cresset_protocol::ids::{NodeHash, TreeSize};
+use cresset_protocol::limits::PACKAGE_LEAVES;
 use cresset_protocol::log::merkle::{Frontier, NodeSource, node_hash};
 use cresset_protocol::log::tile::{self, TILE_HEIGHT, TILE_LEVEL_MAX};
 
@@ -19,6 +19,9 @@ use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, LogNumber};
 
 const TILE_WIDTH: usize = tile::TILE_WIDTH as usize;
+
+/// Leaves per stored bundle.
+pub(crate) const BUNDLE_LEAVES: u64 = PACKAGE_LEAVES;
 
 /// The right edge of a log's tiles: enough to append and to know the frontier.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

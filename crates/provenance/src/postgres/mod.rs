@@ -32,18 +32,19 @@ mod tables;
 mod writer;
 mod writes;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 pub use crate::error::PostgresError;
 pub use crate::transfer as migrate;
 pub use check::DatabaseStatus;
+use connection::lock;
 pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, PostgresFiles};
 pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;
 pub(crate) use layout::FENCES;
 pub use lease::Lease;
 pub(crate) use pages::PagedRows;
-pub(crate) use prefetched::PrefetchedRows;
+pub(crate) use prefetched::{PrefetchedRows, Row};
 pub use progress::ReplicaChanges;
 pub use replica::Replica;
 use servers::PgServers;
@@ -53,8 +54,6 @@ pub(crate) use tables::{Databases, PgTables};
 pub(crate) use writes::{Durability, PostgresBatch};
 
 pub use self::{PostgresFiles as Files, ReplicaChanges as Changes}; // former names
-
-pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
 #[derive(Clone)]
@@ -98,10 +97,6 @@ impl Postgres {
     pub fn follow(&self, preference: ReadFrom) -> Result<Replica, PostgresError> {
         Replica::start(&self.main, self.keys.as_ref(), preference)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

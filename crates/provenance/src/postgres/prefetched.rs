@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use super::connection::{PgSession, PgSessionError};
+use super::lock;
 use super::writes::{PostgresBatch, TouchedKeys};
-use super::{Row, lock};
 use crate::schema::range_end;
 
 /// Prefetch limits per key prefix. A prefix with more or longer rows is read on demand instead.
 const ROWS_MAX: usize = 4;
 const VALUE_BYTES_MAX: usize = 4 << 10;
+
+pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// Tracks a writer's live sets of prefetched rows.
 #[derive(Default)]

@@ -5,6 +5,7 @@
 
 mod blob_file;
 mod checksum;
+mod fix;
 mod log_file;
 mod table_file;
 
@@ -13,6 +14,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::{Result, StoreError};
+use fix::{Fix, fix_of, number_at};
 
 /// A byte that was put right.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,13 +27,6 @@ pub struct CorrectedByte {
     pub found: u8,
     /// What is there now.
     pub right: u8,
-}
-
-/// A change of one byte that a checksum asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Fix {
-    offset: usize,
-    right: u8,
 }
 
 /// Looks through everything that has to be right before RocksDB can open a database: the pointer to the manifest,
@@ -109,25 +104,6 @@ fn file_names(dir: &Path) -> Result<Vec<String>> {
     }
     names.sort();
     Ok(names)
-}
-
-/// Applies a correction to a stretch at `start` whose checksum is stored at `checksum_at`.
-fn fix_of(correction: checksum::Correction, data: &[u8], start: usize, stored: u32, checksum_at: usize) -> Option<Fix> {
-    match correction {
-        checksum::Correction::Data { at, difference } => {
-            Some(Fix { offset: start + at, right: data.get(at)? ^ difference })
-        }
-        checksum::Correction::Checksum(right) => {
-            let pairs = stored.to_le_bytes().into_iter().zip(right.to_le_bytes());
-            let (at, (_, right)) = pairs.enumerate().find(|(_, (found, right))| found != right)?;
-            Some(Fix { offset: checksum_at + at, right })
-        }
-    }
-}
-
-/// The little-endian number at a place.
-fn number_at(bytes: &[u8], at: usize) -> Option<u32> {
-    bytes.get(at..)?.first_chunk::<4>().map(|bytes| u32::from_le_bytes(*bytes))
 }
 
 /// Directory in which a database that was replaced is kept for inspection.

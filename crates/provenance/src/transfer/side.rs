@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use self::KeyAndFenceStorage::{Directories, Tables};
-use super::EmbeddedStorePaths;
 use crate::db::{Db, MOVE_KEY, StoreLock, StoreOptions};
 use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
@@ -15,6 +14,17 @@ use crate::record::{IDENTITY_KEY, StoreIdentity};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number, range_end};
 
 type Rows<'a> = Box<dyn Iterator<Item = Result<Row>> + 'a>;
+
+/// The directories of an embedded store.
+#[derive(Clone, Copy, Debug)]
+pub struct EmbeddedStorePaths<'a> {
+    /// The database, `db/`.
+    pub database: &'a Path,
+    /// The data keys, `erase/`.
+    pub data_keys: &'a Path,
+    /// The anti-rollback fence files, `fence/`.
+    pub fences: &'a Path,
+}
 
 #[derive(Clone, Copy)]
 pub(super) enum MigrationPart {
