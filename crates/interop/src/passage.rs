@@ -3,6 +3,7 @@
 //! Field roles identify titles, tags, descriptions and names; the unit's type says whether a name is an actor's or a product's.
 //! Removing fields must never add words or topics, because the index is built from the whole unit.
 
+mod kind;
 mod rule;
 
 use std::borrow::Cow;
@@ -15,50 +16,10 @@ use crate::fields::{by_key, text};
 use crate::json::keys;
 
 pub use self::PassageKind as Place; // former name
+pub use kind::{Passage, PassageKind, TopicKind};
 
 /// Longest id of a technique. `T1059.001` has nine bytes.
 const TECHNIQUE_ID_BYTES_MAX: usize = 16;
-
-/// A searchable text of a unit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Passage<'u> {
-    /// The kind of passage.
-    pub place: PassageKind,
-    /// The text.
-    pub text: Cow<'u, str>,
-}
-
-/// The kind of a passage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PassageKind {
-    /// The title of the object.
-    Title,
-    /// A tag or a classification.
-    Tag,
-    /// The name of a topic.
-    Topic(TopicKind),
-    /// Another name, an alias or an id.
-    Name,
-    /// A description, comment or report, or a value that is text.
-    Description,
-}
-
-/// The kind of a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TopicKind {
-    /// A threat actor or intrusion set.
-    Actor,
-    /// Malware or a tool.
-    Malware,
-    /// A campaign.
-    Campaign,
-    /// A technique of ATT&CK.
-    Technique,
-    /// A vulnerability with a CVE id.
-    Vulnerability,
-    /// Software or a device.
-    Product,
-}
 
 /// Caches lookups of a unit's other fields, since a unit can have a long list of texts that need them.
 #[derive(Default)]
@@ -66,42 +27,6 @@ struct SiblingFields<'u> {
     galaxy: OnceCell<Option<TopicKind>>,
     has_category: OnceCell<bool>,
     technique_id: OnceCell<Option<Cow<'u, str>>>,
-}
-
-impl PassageKind {
-    /// Its name in responses.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Title => "title",
-            Self::Tag => "tag",
-            Self::Topic(kind) => kind.name(),
-            Self::Name => "name",
-            Self::Description => "description",
-        }
-    }
-}
-
-impl TopicKind {
-    /// Every kind.
-    pub const ALL: [Self; 6] =
-        [Self::Actor, Self::Malware, Self::Campaign, Self::Technique, Self::Vulnerability, Self::Product];
-
-    /// Its name in keys, requests and responses.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Actor => "actor",
-            Self::Malware => "malware",
-            Self::Campaign => "campaign",
-            Self::Technique => "technique",
-            Self::Vulnerability => "vulnerability",
-            Self::Product => "product",
-        }
-    }
-
-    /// Looks up a kind by name, ignoring case.
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name.trim()))
-    }
 }
 
 /// The passages of a unit, in the order of its fields. A deleted element has none.

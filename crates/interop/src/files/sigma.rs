@@ -16,6 +16,7 @@ use super::part::{
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
+use require::invalid;
 
 /// Typical top-level keys, used to recognise a rule.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
@@ -91,11 +92,6 @@ pub(super) fn items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     mark_cycles(&mut items);
     propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
-}
-
-fn invalid(at: usize, cause: &str) -> RuleError {
-    let hint = "correct the rule there; `sigma check FILE` says more";
-    RuleError::new(at, format!("invalid Sigma rule: {cause}"), hint)
 }
 
 struct SigmaFileParser<'t> {

@@ -14,6 +14,7 @@ mod handling;
 mod hint;
 mod labels;
 mod layout;
+mod limits;
 mod line;
 mod links;
 mod neighbours;
@@ -44,10 +45,9 @@ use crate::extract::CodePage;
 use crate::intake::IntakeError;
 use crate::signs::RestrictionSigns;
 use decode::Decoder;
+use limits::LIST_BYTES_MAX;
 use reader::ListReader;
 
-/// Largest list, and all text of a spreadsheet.
-const LIST_BYTES_MAX: usize = 64 << 20;
 const DECODER_NOTES_MAX: usize = 20;
 
 #[derive(Clone, Copy, Default)]

@@ -21,6 +21,7 @@ mod types;
 mod units;
 mod victims;
 pub mod warninglist;
+mod wrapper;
 
 use std::collections::BTreeMap;
 
@@ -29,17 +30,18 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{MispSchema, Schema};
-use cresset_protocol::object::units::{UnitRef, Units};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{
     Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_object,
 };
 use crate::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
-use crate::json::{self, DocumentBuilder, Kind, Value};
+use crate::json::{self, Kind, Value};
 use crate::labelling::{MarkedDocument, MarkedElement};
 use crate::misp::generalised::GeneralisedValues;
 use crate::misp::portions::PortionPlan;
+use wrapper::{EVENT_FIELDS, TITLE_WITHHELD, WRAPPER, document_of, is_wrapped, not_misp, single};
 
 pub use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use crate::labelling::states_pap_amber;
@@ -50,6 +52,7 @@ pub(crate) use labels::tags_beside_tlp;
 pub use labels::{MispLabels, MispReceiver, SAYABLE, write_labels};
 pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub(crate) use types::{default_category, known_type};
+pub(crate) use wrapper::FOREIGN_JSON;
 
 pub use self::{CorrectedDocument as Corrected, CorrectionError as CorrectError, MispReceiver as Receiver}; // former names
 
@@ -189,8 +192,6 @@ fn element_name(unit: &Unit) -> String {
     format!("{kind}{}{uuid}", unit.type_name)
 }
 
-const WRAPPER: &str = "Event";
-
 fn each_event<'a>(
     document: &Value<'a>,
     visit: &mut dyn FnMut(&Value<'a>) -> Result<(), ParseError>,
@@ -205,36 +206,6 @@ fn each_event<'a>(
             _ => visit(single(document)?),
         },
     }
-}
-
-/// Every event has at least one of these fields, and no other MISP or STIX document has any at the top level.
-const EVENT_FIELDS: [&str; 3] = ["info", "threat_level_id", "analysis"];
-
-/// Elements that MISP also exports separately. They have no marking without their event.
-const ELEMENTS: [&str; 8] =
-    ["Attribute", "Object", "ShadowAttribute", "Note", "Opinion", "Relationship", "GalaxyCluster", "EventReport"];
-
-/// The rejection reason for a JSON object without any MISP field.
-pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
-
-fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
-    match (&value.kind, value.get(WRAPPER)) {
-        (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
-        (_, Some(_)) => Err(not_misp("`Event` is not an object")),
-        (Kind::Object(_), None) if EVENT_FIELDS.iter().any(|field| value.get(field).is_some()) => Ok(value),
-        (Kind::Object(_), None) if value.text_at("type").as_deref() == Some("bundle") => {
-            Err(not_misp("it is a STIX bundle"))
-        }
-        (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
-            Err(not_misp("it holds elements without their event"))
-        }
-        (Kind::Object(_), None) => Err(not_misp(FOREIGN_JSON)),
-        _ => Err(not_misp("a member of the list is not an object")),
-    }
-}
-
-fn not_misp(reason: &'static str) -> ParseError {
-    ParseError::NotThisFormat { format: "MISP", reason }
 }
 
 fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
@@ -274,42 +245,4 @@ pub fn source_of(units: &Units) -> Option<String> {
         matches!(path.unwrap_or(&attribute.path), [PathStep::Key(org), PathStep::Key(uuid)] if org == "Orgc" && uuid == "uuid")
     };
     units.iter().find_map(|unit| unit.attributes.iter().find(is_it).map(|uuid| uuid.value.trim_matches('"').to_owned()))
-}
-
-fn document_of<'u>(
-    view: &VerifiedView,
-    is_wrapped: bool,
-    units: impl Iterator<Item = UnitRef<'u>>,
-) -> Result<DocumentBuilder, RebuildError> {
-    let path = |field: &str| {
-        let wrapper = is_wrapped.then(|| PathStep::Key(WRAPPER.into()));
-        wrapper.into_iter().chain([PathStep::Key(field.into())]).collect::<Vec<_>>()
-    };
-    let mut document = DocumentBuilder::default();
-    let share = view.share();
-    if !view.is_full() {
-        // A redacted copy always gets the UUID and version, which the share discloses anyway and readers need to store it.
-        document.insert(&path("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
-        document.insert(&path("timestamp"), &format!("\"{}\"", share.version))?;
-    }
-    let mut shows_event = false;
-    for unit in units {
-        shows_event |= unit.kind == UnitKind::Container;
-        GeneralisedValues::of(&unit).insert(&unit, &mut document)?;
-    }
-    let title = path("info");
-    if !view.is_full() && shows_event && !document.contains(&title) {
-        // MISP rejects an event without a title.
-        document.insert(&title, &format!("\"{TITLE_WITHHELD}\""))?;
-    }
-    Ok(document)
-}
-
-const TITLE_WITHHELD: &str = "(title withheld)";
-
-fn is_wrapped(units: &Units) -> bool {
-    let is_inside = |attribute: &Attribute| {
-        matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1
-    };
-    units.iter().any(|unit| unit.attributes.iter().any(is_inside))
 }

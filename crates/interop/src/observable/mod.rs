@@ -34,7 +34,7 @@ mod web;
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 
 pub use digest::Digest;
 pub use identifier::CveId;
@@ -56,6 +56,9 @@ pub use self::SearchValue as Sought; // former name
 
 /// Longer input is always treated as plain text.
 const RECOGNISED_BYTES_MAX: usize = 8 << 10;
+
+/// Bits of an IPv6 address before the IPv4 address that it holds (RFC 4291 2.5.5.2).
+const MAPPED_BITS: u8 = 96;
 
 /// An observable in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -193,7 +196,7 @@ fn recognise(text: &str) -> Option<Observable> {
 /// Tries the most specific forms first.
 fn recognise_bare(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
-    address::read(&text)
+    read_address(&text)
         .or_else(|| Digest::read(&text).map(Observable::Digest))
         .or_else(|| digest::fuzzy_hash(&text).map(Observable::FuzzyHash))
         .or_else(|| CveId::read(&text).map(Observable::Vulnerability))
@@ -202,4 +205,23 @@ fn recognise_bare(text: &str) -> Option<Observable> {
         .or_else(|| Mailbox::read(&text).or_else(|| Mailbox::read_encoded(&text)).map(Observable::Mailbox))
         .or_else(|| name::service(&text).map(|(host, port)| Observable::Service(host, port)))
         .or_else(|| Host::read(&text).map(Observable::from))
+}
+
+/// Parses an address or network. Leading zeros are rejected, because some programs read them as octal.
+fn read_address(text: &str) -> Option<Observable> {
+    address::address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical_network))
+}
+
+/// Clears a network's host bits. A single-address network becomes an address.
+fn canonical_network(written: IpNet) -> Observable {
+    let network = match (written.addr().to_canonical(), written.prefix_len().checked_sub(MAPPED_BITS)) {
+        (IpAddr::V4(inner), Some(length)) if written.addr().is_ipv6() => {
+            Ipv4Net::new(inner, length).map_or(written, IpNet::V4)
+        }
+        _ => written,
+    };
+    match network.prefix_len() == network.max_prefix_len() {
+        true => Observable::Address(network.addr()),
+        false => Observable::Network(network.trunc()),
+    }
 }

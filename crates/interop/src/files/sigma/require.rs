@@ -1,6 +1,5 @@
 //! Basic checks that all parts of a Sigma rule share.
 
-use super::invalid;
 use crate::files::part::RuleError;
 use crate::files::yaml::YamlNode;
 
@@ -14,4 +13,9 @@ pub(super) fn required<'n>(node: &'n YamlNode, key: &str) -> Result<&'n YamlNode
 
 pub(super) fn is_among(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
+}
+
+pub(super) fn invalid(at: usize, cause: &str) -> RuleError {
+    let hint = "correct the rule there; `sigma check FILE` says more";
+    RuleError::new(at, format!("invalid Sigma rule: {cause}"), hint)
 }

@@ -1,5 +1,6 @@
 //! Spreadsheets (`.xlsx` and `.ods`). Each sheet becomes tab-separated text with one line a row, as a CSV export would have it.
 
+mod limits;
 mod scan;
 
 use std::collections::BTreeSet;
@@ -13,14 +14,11 @@ use super::record::COLUMNS_MAX;
 use crate::extract::{self, TextFragment};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
+use limits::{CELLS_MAX, SHEETS_MAX, too_large, too_many_cells, too_much_text, unreadable};
 use scan::HiddenRows;
 
-const SHEETS_MAX: usize = 1_000;
-/// Maximum filled cells in all sheets. In OpenDocument, the empty cells between them count too: the library allocates them.
-const CELLS_MAX: usize = 3_000_000;
 /// Days from 1900 to the year 9999.
 const DATE_SERIALS: std::ops::Range<f64> = 1.0..2_958_000.0;
-const AS_CSV: &str = "save the indicators as CSV and publish that";
 
 pub(super) struct Workbook {
     pub(super) sheets: Vec<Sheet>,
@@ -167,20 +165,4 @@ impl WorkbookBudget {
         let is_hidden = sheet.visible != SheetVisible::Visible;
         Ok(Sheet { name: sheet.name.clone(), text, is_hidden, hidden_rows: hidden.unwrap_or_default() })
     }
-}
-
-fn unreadable(cause: impl std::fmt::Display) -> IntakeError {
-    IntakeError::new(format!("the spreadsheet cannot be read: {}", printable(&cause.to_string())), AS_CSV)
-}
-
-fn too_large(limit: &str) -> IntakeError {
-    IntakeError::new(format!("the spreadsheet has more than {limit}"), "publish it in parts, or save it as CSV")
-}
-
-fn too_many_cells() -> IntakeError {
-    too_large(&format!("{CELLS_MAX} cells"))
-}
-
-fn too_much_text() -> IntakeError {
-    too_large(&format!("{} MiB of text", LIST_BYTES_MAX >> 20))
 }

@@ -14,13 +14,13 @@ use super::annotation_event::annotated_event;
 use super::element::label;
 use super::fields::{uuid_at, uuid_of};
 use super::markings::ElementLabels;
-use super::tree::plain;
+use super::tree::{pick, plain};
 use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::misp::Distribution;
 use crate::moment::local_time;
 
+pub(super) use incoming::raise_distribution;
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
-pub(super) use incoming::{creator, raise_distribution};
 
 /// An element that can be annotated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -260,4 +260,13 @@ pub fn new_annotation_event(
         about.restrict(fields, None);
     }
     (title, json!({ "Event": event }).to_string().into_bytes())
+}
+
+/// The name and UUID of the `named` organisation, falling back to the sender.
+pub(super) fn creator(named: Option<&Value>, sender: &Organisation) -> Value {
+    let named = named.and_then(Value::as_object).map(|named| pick(named, &["name", "uuid"]));
+    match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
+        Some(named) => named.into(),
+        None => json!({ "name": sender.name, "uuid": portable_uuid(&sender.uuid).hyphenated() }),
+    }
 }

@@ -15,23 +15,12 @@ use super::{
     Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain, tag_names, text,
 };
 use attributes::AttributeCriteria;
-use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_on, terms};
+use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, accept, is_on, terms};
 
 pub use order::{ResultOrder, SortKey};
-pub use parameters::refuse_unknown;
+pub use parameters::{Page, RestSearchScope, refuse_unknown};
 pub use selection::{IndexFeature, IndexSelection};
 pub use sightings::SightingCriteria;
-
-/// The kind of result that a search returns. The `timestamp` and `uuid` filters apply to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestSearchScope {
-    /// Whole events.
-    Events,
-    /// Single attributes.
-    Attributes,
-    /// Objects.
-    Objects,
-}
 
 /// The filters, order and page of a search.
 #[derive(Clone, Debug)]
@@ -66,32 +55,6 @@ struct EventCriteria {
     timestamp: TimeFilter,
     publish_timestamp: TimeFilter,
     date: TimeFilter,
-}
-
-/// A page of search results.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Page {
-    /// Results per page; `None` means no limit.
-    pub limit: Option<usize>,
-    /// The number of preceding pages.
-    pub before: usize,
-}
-
-impl Page {
-    /// Whether the result with this zero-based index is on the page.
-    pub fn holds(&self, number: usize) -> bool {
-        number.checked_sub(self.skipped()).is_some_and(|place| place < self.taken())
-    }
-
-    /// The number of results to skip.
-    pub fn skipped(&self) -> usize {
-        self.limit.map_or(0, |limit| limit.saturating_mul(self.before))
-    }
-
-    /// The maximum number of results to return.
-    pub fn taken(&self) -> usize {
-        self.limit.unwrap_or(usize::MAX)
-    }
 }
 
 /// Index parameters that are not filters. A MISP server sends the last two with its pull rules, and applies them itself.
@@ -257,10 +220,6 @@ impl SearchCriteria {
     fn has_no_excluded_tag(&self, attribute: &Fields) -> bool {
         self.event.excluded_tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(attribute)))
     }
-}
-
-fn accept<const N: usize>(terms: &Option<FilterTerms>, values: [&str; N]) -> bool {
-    terms.as_ref().is_none_or(|terms| terms.accept(values.into_iter()))
 }
 
 /// A search for tags by name.

@@ -1,9 +1,12 @@
 //! Reads the fields that all kinds of MISP elements have.
 
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::Fields;
+/// A JSON object.
+pub type Fields = Map<String, Value>;
+
+pub(super) const TITLE_MISSING: &str = "(not disclosed)";
 
 pub(crate) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
     uuid_at(element, "uuid")
@@ -38,4 +41,22 @@ pub(super) fn timestamp_of(element: &Fields) -> u64 {
 
 pub(super) fn integer(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+pub(crate) fn members<'f>(fields: &'f Fields, list: &str) -> impl Iterator<Item = &'f Fields> + use<'f> {
+    fields.get(list).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
+}
+
+pub(super) fn members_mut<'f>(fields: &'f mut Fields, list: &str) -> impl Iterator<Item = &'f mut Fields> + use<'f> {
+    fields.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
+}
+
+pub(super) fn text<'f>(element: &'f Fields, key: &str) -> &'f str {
+    element.get(key).and_then(Value::as_str).unwrap_or_default()
+}
+
+pub(super) fn retain(fields: &mut Fields, list: &str, keep: &impl Fn(&Fields) -> bool) {
+    if let Some(members) = fields.get_mut(list).and_then(Value::as_array_mut) {
+        members.retain(|member| member.as_object().is_some_and(keep));
+    }
 }

@@ -1,7 +1,5 @@
 //! Prepares an event so that a MISP server stores all of it, whether by pull, feed or push.
 
-use std::collections::BTreeMap;
-
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use serde_json::Value;
 
@@ -10,11 +8,9 @@ use super::fields::uuid_of;
 use super::markings::{ElementLabels, EventLabels};
 use super::number::derived_uuid;
 use super::portable::{make_portable, portable_uuid};
+use super::served_event::GroupDescriptions;
 use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain, text};
 use crate::misp::Distribution;
-
-/// MISP's descriptions of the sharing groups that an event names, by the UUIDs that MISP has for them.
-pub(super) type GroupDescriptions = BTreeMap<GroupId, Value>;
 
 impl ServedEvent {
     /// Prepares the event for a MISP server. Call it last: elements may have other UUIDs afterwards.

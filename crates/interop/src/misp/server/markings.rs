@@ -7,9 +7,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
-use super::fields::uuid_of;
 use super::restricted_parts::restrict_by_parts;
-use super::{Fields, ServedEvent};
 use crate::labelling::condition_tags;
 use crate::misp::{Distribution, MispReceiver, write_labels};
 
@@ -18,7 +16,7 @@ pub(super) struct ElementLabels {
     pub(super) tags: Vec<String>,
     distribution: Distribution,
     /// The marking that the labels express, for conversion to other formats.
-    marking: Marking,
+    pub(super) marking: Marking,
 }
 
 impl ElementLabels {
@@ -61,8 +59,8 @@ impl ElementLabels {
 pub(super) struct EventLabels {
     container: ElementLabels,
     /// The labels for elements without a UUID: the strictest among them.
-    nameless: ElementLabels,
-    written: Vec<ElementLabels>,
+    pub(super) nameless: ElementLabels,
+    pub(super) written: Vec<ElementLabels>,
     by_uuid: HashMap<ObjectUuid, usize>,
     /// Indices into `written` for reports, notes and other elements with a UUID.
     others: HashMap<ObjectUuid, usize>,
@@ -110,21 +108,5 @@ impl EventLabels {
 
     pub(super) fn element(&self, uuid: Option<&ObjectUuid>) -> &ElementLabels {
         uuid.and_then(|uuid| self.written.get(*self.by_uuid.get(uuid)?)).unwrap_or(&self.nameless)
-    }
-}
-
-impl ServedEvent {
-    pub(crate) fn marking(&self) -> &Marking {
-        &self.markings.container.marking
-    }
-
-    pub(crate) fn marking_of(&self, element: &Fields) -> &Marking {
-        &self.markings.element(uuid_of(element).as_ref()).marking
-    }
-
-    /// The strictest combination of all markings in the event.
-    pub(crate) fn strictest_marking(&self) -> Marking {
-        let nameless = self.markings.nameless.marking.clone();
-        self.markings.written.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))
     }
 }

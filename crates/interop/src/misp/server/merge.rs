@@ -27,6 +27,9 @@ use crate::json::{Kind, Value, parse, parse_large};
 use crate::misp::labels::{TAG_KEYS, is_true};
 use crate::misp::{WRAPPER, not_misp};
 
+/// The fields that identify an element's sharing group.
+const GROUP: [&str; 3] = ["sharing_group_id", "sharing_group_uuid", "SharingGroup"];
+
 /// The sender of an update, with the event as that sender sees it. Updating a hidden element replaces its whole content, so that
 /// none is revealed, and keeps its labels.
 #[derive(Clone, Copy, Debug)]
@@ -178,7 +181,7 @@ impl EventMerger {
         }
         for (key, value) in old.fields().filter(|(key, _)| *key != "timestamp" || time.is_none()) {
             let change = new.get(key);
-            let is_label = TAG_KEYS.contains(&key) || unseen::GROUP.contains(&key);
+            let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
             if shown.is_to_server && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
                 // MISP omits empty lists, so drop the stored list if a server did not send it.
                 continue;

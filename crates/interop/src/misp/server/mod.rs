@@ -38,6 +38,7 @@ mod portions;
 mod pushed;
 mod restricted_parts;
 mod revision;
+mod served_event;
 mod sighting;
 mod suricata;
 mod table;
@@ -51,12 +52,13 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::publish_share::PublishShare;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::format::RebuildError;
 use crate::misp::portions::CONTENT;
 use crate::moment;
 use element::{ElementContext, set_defaults};
+use fields::{TITLE_MISSING, members_mut, retain, text};
 use markings::EventLabels;
 
 pub use crate::moment::in_seconds;
@@ -73,8 +75,8 @@ pub use distribution::lower_distribution;
 pub use document::DocumentWriter;
 pub use edits::{ElementAddition, ElementEdit, ElementList};
 pub use event_name::EventName;
-pub use fields::is_true;
-pub(crate) use fields::uuid_of;
+pub use fields::{Fields, is_true};
+pub(crate) use fields::{members, uuid_of};
 pub use for_server::unstamp_deleted_objects;
 pub(crate) use freetext::indicator;
 pub use freetext::{Indicator, indicators};
@@ -90,6 +92,7 @@ pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
 pub use portions::EventPortions;
 pub use pushed::{has_push_mark, restore_pushed_distribution};
 pub use revision::{Revision, stated_version};
+pub use served_event::ServedEvent;
 pub use sighting::{ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, pushed_sightings};
 pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 pub use suricata::{RULES_HEADING, suricata_rules};
@@ -105,9 +108,6 @@ pub use self::{
     RestSearchScope as Scope, ResultOrder as Order, SearchCriteria as Criteria, SightingReportSubject as Sighted,
     UpdateSender as Sender,
 }; // former names
-
-/// A JSON object.
-pub type Fields = Map<String, Value>;
 
 /// An organisation as MISP shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,18 +132,6 @@ pub struct ServerContext<'a> {
 /// Former name of [`ServerContext`].
 #[deprecated = "use `ServerContext`"]
 pub type Shelf<'a> = ServerContext<'a>;
-
-/// An event, or a portion of one, ready to serve: every element has a UUID, a numeric ID and default values.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ServedEvent {
-    uuid: ObjectUuid,
-    fields: Fields,
-    markings: Arc<EventLabels>,
-    groups: for_server::GroupDescriptions,
-    numbering: Numbering,
-}
-
-const TITLE_MISSING: &str = "(not disclosed)";
 
 impl ServedEvent {
     fn completed(
@@ -317,24 +305,6 @@ fn numbered(mut organisation: Fields) -> Fields {
 
 fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
     members(element, "Tag").filter_map(|tag| tag.get("name")?.as_str())
-}
-
-pub(crate) fn members<'f>(fields: &'f Fields, list: &str) -> impl Iterator<Item = &'f Fields> + use<'f> {
-    fields.get(list).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
-}
-
-fn members_mut<'f>(fields: &'f mut Fields, list: &str) -> impl Iterator<Item = &'f mut Fields> + use<'f> {
-    fields.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
-}
-
-fn text<'f>(element: &'f Fields, key: &str) -> &'f str {
-    element.get(key).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn retain(fields: &mut Fields, list: &str, keep: &impl Fn(&Fields) -> bool) {
-    if let Some(members) = fields.get_mut(list).and_then(Value::as_array_mut) {
-        members.retain(|member| member.as_object().is_some_and(keep));
-    }
 }
 
 #[cfg(test)]

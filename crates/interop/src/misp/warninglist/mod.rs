@@ -4,6 +4,7 @@
 //! Matching follows MISP, except that values are normalised first, so that `Google[.]com` matches `google.com`.
 
 mod entries;
+mod error;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -14,16 +15,15 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use thiserror::Error;
 
 use entries::EntryMatcher;
+use error::ENTRIES_MAX;
 use value::ValueForms;
 
 pub use self::WarningListMatch as Listed; // former name
+pub use entries::ListKind;
+pub use error::{LIST_BYTES_MAX, WarningListError};
 
-/// Largest list: the longest published ones have a million host names.
-pub const LIST_BYTES_MAX: usize = 64 << 20;
-const ENTRIES_MAX: usize = 2_000_000;
 /// Applies to values of every type.
 const ALL: &str = "ALL";
 
@@ -48,35 +48,6 @@ pub struct WarningList {
     pub unusable: usize,
     entries: EntryMatcher,
     digest: [u8; 32],
-}
-
-/// How the entries of a list are compared with a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ListKind {
-    /// The whole value.
-    String,
-    /// A substring of the value.
-    Substring,
-    /// The value's host, or a parent domain.
-    Hostname,
-    /// The network that an address or a smaller network is in.
-    Cidr,
-    /// A regular expression as PHP writes it.
-    Regex,
-}
-
-impl ListKind {
-    /// The value of `type` in a list file.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::String => "string",
-            Self::Substring => "substring",
-            Self::Hostname => "hostname",
-            Self::Cidr => "cidr",
-            Self::Regex => "regex",
-        }
-    }
 }
 
 /// The contents of a `list.json`. Unknown fields are ignored.
@@ -225,22 +196,4 @@ impl WarningLists {
         let value = ValueForms::untyped(value);
         self.iter().filter_map(|list| Some(WarningListMatch { list, entry: list.entries.find(&value)? })).collect()
     }
-}
-
-/// Why a warning list file is invalid.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum WarningListError {
-    /// The list exceeds the size or entry limit.
-    #[error("it has more than {ENTRIES_MAX} entries or {LIST_BYTES_MAX} bytes")]
-    TooLong,
-    /// The file has another format.
-    #[error("it is not a warning list in MISP's format")]
-    Format(#[from] serde_json::Error),
-    /// The list has no name.
-    #[error("it has no name")]
-    Nameless,
-    /// The substring entries exceed the matcher's capacity.
-    #[error("cannot build a search index for its entries")]
-    Search(#[from] aho_corasick::BuildError),
 }

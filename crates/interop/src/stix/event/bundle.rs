@@ -9,7 +9,6 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::SPEC_VERSION;
 use super::element::{id_of, object, text};
 use super::references::definitions;
 use crate::misp::server::{Fields, Organisation};
@@ -17,6 +16,8 @@ use crate::stix::definition::under_all;
 
 /// The start of a bundle. Append the comma-separated objects, then call [`SharedStixObjects::finish`].
 pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
+
+pub(super) const SPEC_VERSION: &str = "2.1";
 
 /// The deduplicated objects that several results in a bundle refer to.
 #[derive(Clone, Debug, Default)]

@@ -24,10 +24,12 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
+use super::definition::write_labels;
+use super::well_known::TlpVersion;
 use crate::indicator::RULE_TYPES;
 use crate::misp::server::{Fields, ServedEvent, is_true, members, uuid_of};
 use crate::observable::plain_value;
-use bundle::identity;
+use bundle::{SPEC_VERSION, identity};
 use element::{derived, id_of, moment, object, ordinary_tags, text, time};
 use observed::CyberObservable;
 
@@ -272,6 +274,16 @@ impl<'e> StixObjectWriter<'e> {
         described.extend(optional.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
         described
     }
-}
 
-const SPEC_VERSION: &str = "2.1";
+    /// Returns the definition ids for a marking, and adds the definitions to the bundle.
+    fn definitions_of(&mut self, marking: &Marking) -> Vec<String> {
+        if let Some(known) = self.definitions.get(marking) {
+            return known.clone();
+        }
+        let written = write_labels(marking, TlpVersion::Two);
+        self.losses.extend(written.losses.into_iter().map(|loss| loss.what));
+        self.shared.extend(written.labels.definitions);
+        self.definitions.insert(marking.clone(), written.labels.object_marking_refs.clone());
+        written.labels.object_marking_refs
+    }
+}

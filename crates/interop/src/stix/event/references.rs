@@ -2,32 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
-use super::StixObjectWriter;
 use super::element::text;
 use crate::misp::server::Fields;
-use crate::stix::definition::{under_all, write_labels};
+use crate::stix::definition::under_all;
 use crate::stix::object_markings::SELECTORS_MAX;
-use crate::stix::well_known::TlpVersion;
 
 pub(super) fn definitions(object: &Fields) -> impl Iterator<Item = &str> {
     object.get("object_marking_refs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
-}
-
-impl StixObjectWriter<'_> {
-    /// Returns the definition ids for a marking, and adds the definitions to the bundle.
-    pub(super) fn definitions_of(&mut self, marking: &Marking) -> Vec<String> {
-        if let Some(known) = self.definitions.get(marking) {
-            return known.clone();
-        }
-        let written = write_labels(marking, TlpVersion::Two);
-        self.losses.extend(written.losses.into_iter().map(|loss| loss.what));
-        self.shared.extend(written.labels.definitions);
-        self.definitions.insert(marking.clone(), written.labels.object_marking_refs.clone());
-        written.labels.object_marking_refs
-    }
 }
 
 /// The `object_refs` of a report or grouping.

@@ -6,6 +6,7 @@
 mod class;
 mod context;
 mod floors;
+mod index;
 mod link;
 mod node;
 mod restate;
@@ -13,7 +14,6 @@ mod scope;
 mod statement;
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::OnceLock;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{PathStep, Unit};
@@ -23,6 +23,7 @@ use cresset_protocol::object::units::Units;
 pub use class::IndexedMarkingClass;
 pub use context::{MarkingContext, StoredObjectTrust};
 pub use floors::keep_markings;
+pub use index::Graph;
 pub use link::{Link, LinkVariant, Relation};
 pub use node::Node;
 pub use restate::{
@@ -38,19 +39,6 @@ pub use self::{
     BundleIdentity as Identity, IndexedMarkingClass as Class, LinkVariant as Variant, MarkingChange as Change,
     MarkingContext as Context, StoredObjectTrust as Standing,
 }; // former names
-
-/// The STIX objects of one document.
-#[derive(Default)]
-pub struct Graph {
-    nodes: Vec<Node>,
-    /// The position in `nodes` of each member of `objects`.
-    members: HashMap<PathStep, usize>,
-    /// Node positions by id. `namers` has the nodes that refer to each id.
-    versions: HashMap<ObjectUuid, Vec<usize>>,
-    namers: HashMap<ObjectUuid, Vec<usize>>,
-    has_bundle_marking: bool,
-    roles: OnceLock<scope::ReferenceRoles>,
-}
 
 /// How a document's markings changed when it was re-marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,21 +8,9 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::class::is_open;
+use super::index::ReferenceRoles;
 use super::node::ExplicitMarking;
 use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
-
-/// The roles in which a document refers to ids, whether or not it contains their objects.
-#[derive(Default)]
-pub(super) struct ReferenceRoles {
-    /// The members and authors of its reports, and what those contain.
-    reported: HashSet<ObjectUuid>,
-    creators: HashSet<ObjectUuid>,
-    /// The ids referred to by objects that may quote them, such as notes.
-    discussed: HashSet<ObjectUuid>,
-    translated: HashSet<ObjectUuid>,
-    /// See [`Graph::independent_ids`].
-    independent: HashSet<ObjectUuid>,
-}
 
 impl ReferenceRoles {
     fn of(graph: &Graph) -> Self {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use serde_json::{Value, json};
+use serde_json::Value;
 use thiserror::Error;
 
 use super::super::fields::uuid_of;
 use super::super::tree::{pick, plain};
 use super::super::{ElementKind, Fields, Organisation};
-use super::Annotation;
+use super::{Annotation, creator};
 use crate::labelling::is_restriction;
 use crate::misp::Distribution;
 use crate::misp::types::default_category;
@@ -191,15 +191,6 @@ impl Annotation {
 pub(in super::super) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
     if is_lowered && plain(fields.get("distribution")) == Distribution::Community.text() {
         fields.insert("distribution".into(), Distribution::ConnectedCommunities.text().into());
-    }
-}
-
-/// The name and UUID of the `named` organisation, falling back to the sender.
-pub(in super::super) fn creator(named: Option<&Value>, sender: &Organisation) -> Value {
-    let named = named.and_then(Value::as_object).map(|named| pick(named, &["name", "uuid"]));
-    match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
-        Some(named) => named.into(),
-        None => json!({ "name": sender.name, "uuid": super::super::portable_uuid(&sender.uuid).hyphenated() }),
     }
 }
 

@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-use super::Page;
 use crate::misp::server::terms::{CriteriaError, FilterTerms, MatchMode};
 use crate::misp::server::{Fields, moment};
 
@@ -78,6 +77,43 @@ pub(super) const UNSUPPORTED: [&str; 16] = [
     "sharing_group_id",
     "sharinggroup",
 ];
+
+/// The kind of result that a search returns. The `timestamp` and `uuid` filters apply to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestSearchScope {
+    /// Whole events.
+    Events,
+    /// Single attributes.
+    Attributes,
+    /// Objects.
+    Objects,
+}
+
+/// A page of search results.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// Results per page; `None` means no limit.
+    pub limit: Option<usize>,
+    /// The number of preceding pages.
+    pub before: usize,
+}
+
+impl Page {
+    /// Whether the result with this zero-based index is on the page.
+    pub fn holds(&self, number: usize) -> bool {
+        number.checked_sub(self.skipped()).is_some_and(|place| place < self.taken())
+    }
+
+    /// The number of results to skip.
+    pub fn skipped(&self) -> usize {
+        self.limit.map_or(0, |limit| limit.saturating_mul(self.before))
+    }
+
+    /// The maximum number of results to return.
+    pub fn taken(&self) -> usize {
+        self.limit.unwrap_or(usize::MAX)
+    }
+}
 
 /// Refuses every parameter that is switched on and is neither a filter of [`super::SearchCriteria`] nor one of `options`.
 pub fn refuse_unknown(asked: &Fields, options: &[&str]) -> Result<(), CriteriaError> {
@@ -244,4 +280,8 @@ pub(super) fn page(asked: &Fields) -> Result<Page, CriteriaError> {
     let before = number("page")?.map_or(0, |page| whole(page.saturating_sub(1)));
     // Without a limit, later pages must be empty, or a client that pages until an empty result would never stop.
     Ok(Page { limit: limit.or((before > 0).then_some(usize::MAX)), before })
+}
+
+pub(super) fn accept<const N: usize>(terms: &Option<FilterTerms>, values: [&str; N]) -> bool {
+    terms.as_ref().is_none_or(|terms| terms.accept(values.into_iter()))
 }

@@ -7,15 +7,13 @@ use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::EventMerger;
+use super::{EventMerger, GROUP};
 use crate::json::Value;
 use crate::misp::labels::{TAG_KEYS, is_true, tag_name};
 use crate::misp::server::newcomers::holds_elements;
 use crate::misp::server::values::uuid_of;
 
 const DISTRIBUTION: &str = "distribution";
-/// The fields that identify an element's sharing group.
-pub(super) const GROUP: [&str; 3] = ["sharing_group_id", "sharing_group_uuid", "SharingGroup"];
 /// Below this distribution level, a smaller number is stricter.
 const SHARING_GROUP: u8 = 4;
 const INHERITED: u8 = 5;

@@ -1,0 +1,109 @@
+//! Infers the meaning of each column from its header, its cells and the other columns.
+
+use super::feeds::is_abuse_report;
+use super::{Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, cells, feeds, most};
+use crate::intake::IntakeError;
+use crate::labelling::printable;
+use crate::list::entry::ListValue;
+use crate::list::hint::{TypeHint, has_any};
+use crate::list::{cell, hint, range};
+
+/// Infers a table's columns from its headers (empty strings if it has none), a sample of rows and the operator's choices.
+///
+/// # Errors
+/// Fails if a choice would override a column whose header names victims.
+pub(in crate::list) fn columns(
+    headers: &[String],
+    sample: &[Vec<String>],
+    choices: &[ColumnChoice],
+) -> Result<Vec<Column>, IntakeError> {
+    let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
+
+    feeds::find_categories_and_dates(&mut columns, sample);
+    feeds::find_networks_and_contacts(&mut columns, sample);
+
+    // In a table with the header `Indicator,Data,Note`, the `Indicator` column contains types, not values.
+    let mut has_type = columns.iter().any(|column| column.meaning == ColumnMeaning::Type);
+    for (at, column) in columns.iter_mut().enumerate() {
+        let is_type = |cell: &str| TypeHint::of_type(cell).is_some() && !cell::is_values(cell);
+        let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
+        let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
+        if !has_type && (is_generic || column.decided_by == "unknown") && most(sample, at, &is_type) {
+            let is_exact = cells(sample, at)
+                .any(|cell| !matches!(TypeHint::of_type(cell), Some(TypeHint::Any | TypeHint::Name) | None));
+            has_type = is_exact;
+            let (meaning, by) =
+                if is_exact { (ColumnMeaning::Type, "content") } else { (ColumnMeaning::Ignore, "unknown") };
+            column.set(meaning, by);
+        } else if is_generic && !has_type && cells(sample, at).next().is_some() && has_no_value() {
+            column.set(ColumnMeaning::Ignore, "unknown");
+        }
+    }
+    by_other_columns(&mut columns, sample);
+    for (at, column) in columns.iter_mut().enumerate() {
+        let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
+        let names_victims = column.meaning == ColumnMeaning::Victim && column.decided_by == "header";
+        if names_victims && choice.meaning != ColumnMeaning::Victim {
+            let header = printable(&column.header);
+            let cause = format!("the column `{header}` names victims, and `--column` does not override that");
+            return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
+        }
+        column.set(choice.meaning, "option");
+        column.is_category |= choice.meaning == ColumnMeaning::Category;
+    }
+    let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
+    if !columns.iter().any(is_main) {
+        by_content(&mut columns, sample);
+    }
+    Ok(columns)
+}
+
+/// Finds the columns whose hosts are more likely victims or sources than indicators.
+fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+    let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
+    let has_generic = any(&|column| column.meaning == ColumnMeaning::Values(TypeHint::Any) && !column.is_hostile);
+    let has_header = |list: &str| any(&|column| has_any(&column.words, list));
+    let is_scan = has_header(SCAN_HEADERS)
+        || has_header("cve") && has_header("port")
+        || has_header("risk") && has_header("protocol");
+    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)))
+        || any(&|column| column.is_network() && !column.is_destination()) && is_abuse_report(columns, sample);
+    for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
+        if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {
+            column.set(ColumnMeaning::Victim, "other columns");
+        } else if has_generic {
+            column.set(ColumnMeaning::Ignore, "unknown");
+        }
+    }
+}
+
+/// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
+/// selected, since any could list victims.
+fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
+    let begins =
+        |cell: &str, is: fn(&ListValue) -> bool| cell::leading(cell, TypeHint::Any).entries.first().is_some_and(is);
+    let is_open =
+        |(_, column): &(usize, &Column)| column.decided_by == "unknown" && !hint::is_third_party(&column.words);
+    let open = || columns.iter().enumerate().filter(is_open).map(|(at, _)| at);
+    let has_headers = columns.iter().any(|column| !column.header.is_empty());
+    let is_guessed_scan = columns.iter().any(|column| column.decided_by == "other columns");
+    let mut taken: Vec<usize> = open()
+        .filter(|at| most(sample, *at, &|cell| begins(cell, |entry| entry.is_evident()) && cell::is_values(cell)))
+        .collect();
+    let plain: Vec<usize> = open()
+        .filter(|at| most(sample, *at, &|cell| begins(cell, |entry| entry.is_for_detection() || entry.doubt.is_some())))
+        .collect();
+    if let Some(first) = plain.first().filter(|_| !is_guessed_scan && (!has_headers || plain.len() == 1)) {
+        taken.push(*first);
+    }
+    for at in taken {
+        let is_range =
+            |row: &Vec<String>| row.get(at).zip(row.get(at + 1)).is_some_and(|(a, b)| range::is_network(a, b));
+        if let Some(end) = columns.get_mut(at + 1).filter(|_| sample.iter().all(is_range)) {
+            end.set(ColumnMeaning::RangeEnd, "content");
+        }
+        if let Some(column) = columns.get_mut(at).filter(|column| column.meaning != ColumnMeaning::RangeEnd) {
+            column.set(ColumnMeaning::Values(TypeHint::Any), "content");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! An event inside its JSON document, with or without the `Event` wrapper.
+
+use cresset_protocol::object::cti::{Attribute, PathStep, UnitKind};
+use cresset_protocol::object::units::{UnitRef, Units};
+use cresset_protocol::object::view::VerifiedView;
+
+use super::generalised::GeneralisedValues;
+use crate::format::{ParseError, RebuildError};
+use crate::json::{DocumentBuilder, Kind, Value};
+
+pub(super) const WRAPPER: &str = "Event";
+
+/// Every event has at least one of these fields, and no other MISP or STIX document has any at the top level.
+pub(super) const EVENT_FIELDS: [&str; 3] = ["info", "threat_level_id", "analysis"];
+
+/// Elements that MISP also exports separately. They have no marking without their event.
+const ELEMENTS: [&str; 8] =
+    ["Attribute", "Object", "ShadowAttribute", "Note", "Opinion", "Relationship", "GalaxyCluster", "EventReport"];
+
+/// The rejection reason for a JSON object without any MISP field.
+pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
+
+pub(super) fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
+    match (&value.kind, value.get(WRAPPER)) {
+        (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
+        (_, Some(_)) => Err(not_misp("`Event` is not an object")),
+        (Kind::Object(_), None) if EVENT_FIELDS.iter().any(|field| value.get(field).is_some()) => Ok(value),
+        (Kind::Object(_), None) if value.text_at("type").as_deref() == Some("bundle") => {
+            Err(not_misp("it is a STIX bundle"))
+        }
+        (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
+            Err(not_misp("it holds elements without their event"))
+        }
+        (Kind::Object(_), None) => Err(not_misp(FOREIGN_JSON)),
+        _ => Err(not_misp("a member of the list is not an object")),
+    }
+}
+
+pub(super) fn not_misp(reason: &'static str) -> ParseError {
+    ParseError::NotThisFormat { format: "MISP", reason }
+}
+
+pub(super) fn document_of<'u>(
+    view: &VerifiedView,
+    is_wrapped: bool,
+    units: impl Iterator<Item = UnitRef<'u>>,
+) -> Result<DocumentBuilder, RebuildError> {
+    let path = |field: &str| {
+        let wrapper = is_wrapped.then(|| PathStep::Key(WRAPPER.into()));
+        wrapper.into_iter().chain([PathStep::Key(field.into())]).collect::<Vec<_>>()
+    };
+    let mut document = DocumentBuilder::default();
+    let share = view.share();
+    if !view.is_full() {
+        // A redacted copy always gets the UUID and version, which the share discloses anyway and readers need to store it.
+        document.insert(&path("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
+        document.insert(&path("timestamp"), &format!("\"{}\"", share.version))?;
+    }
+    let mut shows_event = false;
+    for unit in units {
+        shows_event |= unit.kind == UnitKind::Container;
+        GeneralisedValues::of(&unit).insert(&unit, &mut document)?;
+    }
+    let title = path("info");
+    if !view.is_full() && shows_event && !document.contains(&title) {
+        // MISP rejects an event without a title.
+        document.insert(&title, &format!("\"{TITLE_WITHHELD}\""))?;
+    }
+    Ok(document)
+}
+
+pub(super) const TITLE_WITHHELD: &str = "(title withheld)";
+
+pub(super) fn is_wrapped(units: &Units) -> bool {
+    let is_inside = |attribute: &Attribute| {
+        matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1
+    };
+    units.iter().any(|unit| unit.attributes.iter().any(is_inside))
+}
