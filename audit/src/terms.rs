@@ -21,6 +21,7 @@ pub(crate) enum MemberKind {
     Hub,
     Associate,
     Officer,
+    Root,
 }
 
 /// A period in which consecutive rosters list a member with the same status and roles.
@@ -37,10 +38,12 @@ pub(crate) struct MembershipPeriod {
 pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
     let mut terms: Vec<MembershipPeriod> = Vec::new();
     let mut open: BTreeMap<MemberListing, usize> = BTreeMap::new();
+    // The root is no member, so it is listed only if it has changed.
+    let lists_root = !chain.root_replacements().is_empty();
     for roster in chain.in_force() {
         let issued = roster.body().issued.0;
         let mut before = std::mem::take(&mut open);
-        for standing in member_listings(roster) {
+        for standing in member_listings(roster).chain(lists_root.then(|| root_listing(roster))) {
             let at = before.remove(&standing).unwrap_or_else(|| {
                 let roster = roster.version().0;
                 terms.push(MembershipPeriod { standing: standing.clone(), roster, since: issued, until: None });
@@ -58,6 +61,11 @@ pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
         (standing.kind, standing.country.clone(), standing.name.clone())
     });
     terms
+}
+
+fn root_listing(roster: &VerifiedRoster) -> MemberListing {
+    let roles = format!("certificate {}", data_encoding::HEXLOWER.encode(&roster.body().root_certificate));
+    MemberListing { kind: MemberKind::Root, country: None, name: "root CA".to_owned(), status: "active", roles }
 }
 
 fn member_listings(roster: &VerifiedRoster) -> impl Iterator<Item = MemberListing> {

@@ -14,7 +14,7 @@ from . import cbor, note, tree
 from .cbor import ascending
 from .crypto import P384_SPKI_PREFIX, label, p384_verifies, sha256, u64
 from .leaf import Kind, Leaf, commitment
-from .shapes import Consent, Hub, ListedLog, Rescue, RosterBody, RosterShare
+from .shapes import Consent, Hub, ListedLog, Rescue, RootHandover, RosterBody, RosterShare
 from .verdict import Fault, require
 
 ACTIVE, SUSPENDED = 0, 1
@@ -114,17 +114,35 @@ def _keeps_past(old: ListedLog, new: ListedLog, issued: int) -> bool:
     )
 
 
+def check_root(consortium: bytes, before: RosterBody, body: RosterBody) -> None:
+    """The root changes only with the old root's signature."""
+    try:
+        terms, signature = cbor.read(RootHandover, body.root_handover)
+    except Fault:
+        require(body.root_certificate == before.root_certificate, "the root changes without a handover")
+        return
+    require(sha256(terms.old.root) == before.root_certificate, "the handover is from another root")
+    require(sha256(terms.new.root) == body.root_certificate, "the handover is to another root")
+    require(body.issued <= terms.expires, "the handover has expired")
+    message = label("root-handover") + consortium + cbor.encode([list(terms.old), list(terms.new), terms.expires])
+    require(p384_verifies(_root_key(terms.old.root), message, signature), "the old root has not signed the handover")
+
+
+def _root_key(certificate: bytes) -> bytes:
+    try:
+        key = x509.load_der_x509_certificate(certificate).public_key()
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
+        raise Fault("invalid root certificate") from error
+    return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo).removeprefix(P384_SPKI_PREFIX)
+
+
 def check_rescue(
     rescue: Rescue, consortium: bytes, before: RosterBody, digests: tuple[bytes, bytes], version: int
 ) -> None:
     """`digests` are those of `before` and of the roster that follows it as `version`."""
     certificate = rescue.endorsement.certificate
     require(sha256(certificate) == before.root_certificate, "the rescue has another root certificate")
-    try:
-        key = x509.load_der_x509_certificate(certificate).public_key()
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
-        raise Fault("invalid root certificate") from error
-    point = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo).removeprefix(P384_SPKI_PREFIX)
+    point = _root_key(certificate)
     message = label("rescue") + consortium + u64(version) + digests[1]
     require(p384_verifies(point, message, rescue.endorsement.signature), "the root key has not signed the rescue")
     logs = {hub.logs[-1].id: hub.logs[-1] for hub in before.hubs if hub.status == ACTIVE}

@@ -91,6 +91,7 @@ class Chain:
             require(body.consortium == self.consortium, "it names another consortium")
             require(body.issued <= self._clock + CLOCK_SKEW_SECONDS_MAX, "it is dated after the bundle")
             roster_rules.check_succession(before.body, body)
+            roster_rules.check_root(self.consortium, before.body, body)
             if signed.rescue:
                 digests = before.digest, digest
                 roster_rules.check_rescue(signed.rescue, self.consortium, before.body, digests, body.version)

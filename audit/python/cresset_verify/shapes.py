@@ -457,6 +457,27 @@ class RosterBody:
     associates: Annotated[list[Associate], Range(1, 32)] | None
     partners: Annotated[object | None, Key(1000)]
     """Not read here, because a malformed list leaves the roster valid."""
+    renewal: object | None
+    history: object | None
+    history_groups: object | None
+    root_handover: object | None
+    """Like the partners, these are read where they are needed. A malformed one counts as absent."""
+
+
+class CaCertificates(NamedTuple):
+    root: Annotated[bytes, Range(1, 4096)]
+    issuing: Annotated[bytes, Range(1, 4096)]
+
+
+class HandoverTerms(NamedTuple):
+    old: CaCertificates
+    new: CaCertificates
+    expires: int
+
+
+class RootHandover(NamedTuple):
+    terms: HandoverTerms
+    signature: P384Signature
 
 
 @dataclass

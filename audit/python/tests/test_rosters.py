@@ -61,6 +61,7 @@ class Rosters(unittest.TestCase):
             ({2: bytes(32)}, "another nonce"),
             ({4: [bytes(32)]}, "other predecessors"),
             ({5: TIME + 301}, "dated after"),
+            ({10: bytes(32)}, "without a handover"),
             ({8: 2}, "not a majority"),
             ({11: others}, "is dropped"),
             ({11: [hub(0) | {7: hub(1)[7]}, *others]}, "serves twice"),
@@ -68,6 +69,20 @@ class Rosters(unittest.TestCase):
         ]:
             self.assertIn(words, self.findings_after(self.consortium.sign(self.consortium.next(self.first, changes))))
         self.assertEqual(self.findings_after(self.consortium.sign(self.consortium.next(self.first))), "")
+
+    def test_a_new_root_needs_the_old_root(self) -> None:
+        def replaced(signer: Signer, old: bytes, new: bytes = b"new", expires: int = TIME) -> str:
+            terms = [[old, b"issuing"], [new, b"issuing"], expires]
+            signature = signer.sign(label("root-handover") + self.consortium.id + cbor.encode(terms))[0]
+            body = self.consortium.next(self.first, {10: sha256(b"new"), 1004: [terms, signature]})
+            return str(self.findings_after(self.consortium.sign(body)))
+
+        self.assertEqual(replaced(self.root, self.certificate), "")
+        self.assertIn("has not signed", replaced(Signer("other"), self.certificate))
+        self.assertIn("from another root", replaced(self.root, b"other"))
+        self.assertIn("to another root", replaced(self.root, self.certificate, new=b"other"))
+        self.assertIn("expired", replaced(self.root, self.certificate, expires=TIME - 1))
+        self.assertIn("without a handover", replaced(self.root, b""))
 
     def consent(self, n, successor):
         log, origin = bytes([n] * 32), f"hub-{n}.example/prov/1"

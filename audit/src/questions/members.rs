@@ -43,6 +43,7 @@ fn row(MembershipPeriod { standing, roster, since, until }: MembershipPeriod) ->
         MemberKind::Hub => "hub",
         MemberKind::Associate => "associate",
         MemberKind::Officer => "officer",
+        MemberKind::Root => "root",
     };
     let country = standing.country.into();
     let name = standing.name.into();

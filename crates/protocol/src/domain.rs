@@ -30,6 +30,8 @@ domains! {
     STANDING = "standing";
     /// The root key's signature over a rescue roster, used when too few officers remain for a quorum.
     RESCUE = "rescue";
+    /// The old root key's signature over its successor.
+    ROOT_HANDOVER = "root-handover";
     /// A new officer's signatures over the keys that it offers.
     OFFICER = "officer";
     /// Commitment to a group document.

@@ -58,6 +58,7 @@ fn encode(
     let before = chain.effective();
     let mut fields = before.extensions().clone();
     fields.renewal = changes.renewal.clone().or(fields.renewal);
+    fields.root = None;
     fields.history_groups.clone_from(&changes.history_groups);
     fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
     if let Some(from) = changes.history_from {

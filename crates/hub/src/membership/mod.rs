@@ -257,6 +257,12 @@ impl Membership {
                 Ok(RosterAcceptance::Known) => {}
                 Ok(RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster)) => {
                     log_rescue(&roster);
+                    if roster.extensions().root.is_some() {
+                        tracing::warn!(
+                            version = roster.version().0,
+                            "the old root and the officers have replaced the root key"
+                        );
+                    }
                     newer = true;
                 }
                 Ok(RosterAcceptance::Twin(_)) => {

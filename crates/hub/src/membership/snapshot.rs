@@ -171,9 +171,7 @@ pub(super) fn for_transport(
     root: &CertificateDer<'static>,
     revocations: Arc<transport::Revocations>,
 ) -> Result<transport::Membership, transport::MembershipError> {
-    let roster = &snapshot.roster;
-    let membership = transport::Membership::new(roster.consortium(), roster.digest(), roster.body(), root)?;
-    let membership = membership
+    let membership = transport::Membership::of_chain(chain, root)?
         .with_former_keys(chain.in_force().into_iter().map(|roster| roster.body()))
         .with_revocations(revocations);
     let is_out = !snapshot.may_receive(me);

@@ -65,6 +65,18 @@ impl Consortium {
         this
     }
 
+    /// Replaces the root with a new one that certifies the same issuing key. The hubs keep their chains.
+    pub fn replace_root(&mut self) {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
+        let params = ca_params("root");
+        self.root = params.self_signed(&key).unwrap().der().clone();
+        let mut issuing = ca_params("issuing");
+        issuing.use_authority_key_identifier_extension = true;
+        self.issuing = issuing.signed_by(self.issuer.key(), &Issuer::new(params, key)).unwrap().der().clone();
+        self.roster.root_certificate = super::membership::sha256(&self.root);
+        self.roster.version.0 += 1;
+    }
+
     /// Makes a hub and enters it into the roster.
     pub fn enrol(&mut self, index: u8) {
         let directory = tempfile::tempdir().unwrap();

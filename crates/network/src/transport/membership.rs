@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::root_handover::ROOT_OVERLAP_SECONDS;
 use cresset_protocol::membership::roster::{Endpoint, HubStatus, RosterBody, VersionRange, WIRE_VERSIONS};
 use cresset_protocol::signing::MlDsa65PublicKey;
 use cresset_protocol::suite::Suite;
 use libp2p::PeerId;
 use libp2p::multihash::Multihash;
-use rustls::pki_types::{CertificateDer, TrustAnchor};
+use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 
-use super::profile::Roots;
 use super::revocation::Revocations;
+use super::trust::TrustStore;
 
 /// A watch channel with the latest [`Membership`].
 pub type MembershipReader = watch::Receiver<Arc<Membership>>;
@@ -36,9 +38,7 @@ pub struct Membership {
     pub versions: VersionRange,
     hubs: BTreeMap<HubId, Member>,
     by_key: BTreeMap<SpkiDigest, HubId>,
-    /// The consortium's only root CA, as a certificate and as a webpki trust anchor.
-    root: [CertificateDer<'static>; 1],
-    anchor: [TrustAnchor<'static>; 1],
+    pub(super) trust: TrustStore,
     revocations: Arc<Revocations>,
 }
 
@@ -87,7 +87,7 @@ impl Membership {
         if sha256(root) != roster.root_certificate {
             return Err(MembershipError::WrongRoot);
         }
-        let anchor = webpki::anchor_from_trusted_cert(root).map_err(|_| MembershipError::BadRoot)?;
+        let trust = TrustStore::new(root).map_err(|_| MembershipError::BadRoot)?;
         let suite = *roster.suites.first().ok_or(MembershipError::NoSuite)?;
         let versions = intersect(SUPPORTED_VERSIONS, roster.versions)
             .ok_or(MembershipError::NoCommonVersion { min: roster.versions.min, max: roster.versions.max })?;
@@ -101,10 +101,29 @@ impl Membership {
             versions,
             hubs,
             by_key,
-            root: [root.clone().into_owned()],
-            anchor: [anchor.to_owned()],
+            trust,
             revocations: Arc::default(),
         })
+    }
+
+    /// Indexes the roster in force. `stored_root` is the root from the hub's certificate file; once the root has been replaced,
+    /// the chain supplies it instead.
+    ///
+    /// # Errors
+    /// As [`Membership::new`].
+    pub fn of_chain(chain: &RosterChain, stored_root: &CertificateDer<'_>) -> Result<Self, MembershipError> {
+        let roster = chain.effective();
+        let Some(current) = chain.ca_certificates() else {
+            return Self::new(roster.consortium(), roster.digest(), roster.body(), stored_root);
+        };
+        let root = CertificateDer::from(current.root.as_slice());
+        let mut membership = Self::new(roster.consortium(), roster.digest(), roster.body(), &root)?;
+        membership.trust.add_intermediate(&current.issuing);
+        if let Some((replacing, terms)) = chain.root_replacements().pop() {
+            let until = UnixSeconds(replacing.body().issued.0.saturating_add(ROOT_OVERLAP_SECONDS));
+            membership.trust.add_replaced(&terms.old, until).map_err(|_| MembershipError::BadRoot)?;
+        }
+        Ok(membership)
     }
 
     /// Adds replaced authentication keys from earlier rosters (oldest first), for peers whose roster is outdated.
@@ -165,10 +184,6 @@ impl Membership {
     /// Hubs that may connect, in ascending hub id.
     pub fn admitted(&self) -> impl Iterator<Item = &Member> {
         self.hubs.values().filter(|hub| hub.may_connect())
-    }
-
-    pub(crate) fn roots(&self) -> Roots<'_> {
-        Roots { certificates: &self.root, anchors: &self.anchor }
     }
 }
 

@@ -17,6 +17,7 @@ mod revocation;
 mod sessions;
 mod signer;
 mod tls;
+mod trust;
 mod verifier;
 
 use std::sync::Arc;

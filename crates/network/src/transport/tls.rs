@@ -8,14 +8,14 @@ use std::sync::Arc;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki;
 use cresset_token::keystore::{KeyName, KeyStore};
-use rustls::client::Resumption;
+use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{cipher_suite, default_provider};
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::NoServerSessionStorage;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
-use rustls::{ClientConfig, ServerConfig, version};
+use rustls::{ClientConfig, ServerConfig, SignatureScheme, version};
 
 use super::kx;
 use super::membership::{MembershipReader, sha256};
@@ -88,9 +88,10 @@ impl TlsConfigs {
     pub(crate) fn new(identity: &TlsIdentity, membership: MembershipReader, clock: Clock) -> Result<Self, TlsError> {
         check_key_matches(identity)?;
         let provider = Arc::new(provider());
-        let time: Arc<dyn TimeProvider> = Arc::new(ClockTime(clock));
+        let time: Arc<dyn TimeProvider> = Arc::new(ClockTime(clock.clone()));
         let key = TokenKey { keys: identity.keys.clone(), name: identity.key.clone() };
-        let certified = Arc::new(SingleCertAndKey::from(CertifiedKey::new(identity.chain.clone(), Arc::new(key))));
+        let certified =
+            Arc::new(CertificateResolver { chain: identity.chain.clone(), key, membership: membership.clone(), clock });
         let verifier = PeerVerifier::new(membership);
 
         let mut client = ClientConfig::builder_with_details(provider.clone(), time.clone())
@@ -111,6 +112,43 @@ impl TlsConfigs {
         server.send_tls13_tickets = 0;
         server.max_early_data_size = 0;
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
+    }
+}
+
+/// Builds our chain for each handshake, because a replacement of the root changes it.
+struct CertificateResolver {
+    chain: Vec<CertificateDer<'static>>,
+    key: TokenKey,
+    membership: MembershipReader,
+    clock: Clock,
+}
+
+impl CertificateResolver {
+    fn current(&self) -> Arc<CertifiedKey> {
+        let chain = self.membership.borrow().trust.presented(&self.chain, (self.clock)());
+        Arc::new(CertifiedKey::new(chain, Arc::new(self.key.clone())))
+    }
+}
+
+impl ResolvesClientCert for CertificateResolver {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.current())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl ResolvesServerCert for CertificateResolver {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.current())
+    }
+}
+
+impl fmt::Debug for CertificateResolver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CertificateResolver")
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::process::{Command, Stdio};
 
-use cresset_protocol::ids::RosterVersion;
+use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::limits::HELLO_FRAME_BYTES_MAX;
+use cresset_protocol::membership::root_handover::CaCertificates;
 use cresset_protocol::membership::roster::HubStatus;
 use futures::AsyncWriteExt;
 use futures_rustls::{TlsConnector, TlsStream};
@@ -423,4 +424,30 @@ fn a_root_that_the_roster_does_not_name_is_refused() {
     let digest = cresset_protocol::ids::RosterDigest([0; 32]);
     let built = Membership::new(cresset_protocol::ids::ConsortiumId([7; 32]), digest, &consortium.roster, &other.root);
     assert!(matches!(built, Err(MembershipError::WrongRoot)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_root_is_trusted_only_during_the_overlap() {
+    let mut consortium = Consortium::found(2);
+    let outdated = consortium.handshaker(0, consortium.membership());
+    let old = CaCertificates { root: consortium.root.to_vec(), issuing: consortium.issuing.to_vec() };
+    consortium.replace_root();
+    // Hub 1 has renewed its certificate since the replacement, and hub 0 has not.
+    consortium.hubs[1].chain[1] = consortium.issuing.clone();
+    let updated = |hub: usize, overlap_left: u64, is_issuer_certified: bool| {
+        let mut membership = consortium.membership();
+        if is_issuer_certified {
+            membership.trust.add_intermediate(&consortium.issuing);
+        }
+        membership.trust.add_replaced(&old, UnixSeconds(NOW.0 + overlap_left)).unwrap();
+        consortium.handshaker(hub, membership)
+    };
+    let connected = |(dialer, listener): (Outcome, Outcome)| dialer.is_ok() && listener.is_ok();
+    assert!(connected(meet(&outdated, &updated(1, 1, true)).await));
+    assert!(connected(meet(&updated(1, 1, true), &outdated).await));
+    assert!(connected(meet(&updated(0, 0, true), &updated(1, 0, true)).await));
+    // An issuing key that only the old root has certified.
+    assert!(connected(meet(&updated(1, 1, false), &updated(0, 1, false)).await));
+    let (dialer, _) = meet(&updated(1, 0, false), &updated(0, 0, false)).await;
+    assert!(refused(dialer).contains("does not chain"));
 }

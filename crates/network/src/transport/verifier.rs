@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use cresset_protocol::ids::SpkiDigest;
+use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use cresset_protocol::limits::CERTIFICATE_CHAIN_MAX;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
@@ -72,7 +72,9 @@ impl PeerVerifier {
         let profile = CertificateProfile::of_hub(ALL, &is_name);
         let against = |rule| refuse(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(against)?;
-        profile.check_path(&certificate, intermediates, &membership.roots(), now, usage).map_err(against)?;
+        let intermediates = membership.trust.complete(intermediates);
+        let roots = membership.trust.roots(UnixSeconds(now.as_secs()));
+        profile.check_path(&certificate, &intermediates, &roots, now, usage).map_err(against)?;
         // Checked after the path, so that a forged certificate cannot trigger this alarm. The hello then limits the session.
         let serial = Serial::new(certificate.serial());
         let revocations = membership.revocations();

@@ -1,6 +1,6 @@
-//! Roster fields under extension keys, which earlier releases ignore and pass on (`protocol-spec/05-membership.md` section 2).
+//! Roster fields under extension keys, which earlier releases ignore and pass on (`protocol-spec/05-membership.md` section 3).
 //!
-//! A malformed field reads as absent and leaves the roster valid, so that all releases accept the same chain.
+//! A malformed field reads as absent instead of invalidating a roster that earlier releases accept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,6 +9,7 @@ use std::str::FromStr;
 use minicbor::{Decode, Encode};
 
 use super::endpoint::EndpointError;
+use super::root_handover::RootHandover;
 use super::roster::Endpoint;
 use super::syntax::{is_host, is_role};
 use crate::codec::{self, CodecError};
@@ -20,6 +21,7 @@ pub const PARTNERS_KEY: u64 = 1000;
 const RENEWAL_KEY: u64 = 1001;
 const HISTORY_KEY: u64 = 1002;
 const HISTORY_GROUPS_KEY: u64 = 1003;
+const ROOT_KEY: u64 = 1004;
 
 /// The extension fields of one roster version, except for its partners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub struct RosterExtensions {
     pub history: Vec<HistoryGrant>,
     /// The sharing groups whose history this version grants to their members. The next version does not repeat them.
     pub history_groups: BTreeSet<GroupId>,
+    /// The old root's consent, only in the version that replaces the root.
+    pub root: Option<RootHandover>,
     /// Fields that are malformed or belong to a later release, as encoded values by key.
     pub unknown: BTreeMap<u64, Vec<u8>>,
 }
@@ -69,7 +73,14 @@ impl RosterExtensions {
         });
         let groups =
             take::<BTreeSet<GroupId>>(&mut unknown, HISTORY_GROUPS_KEY, |ids| (1..=GROUPS_MAX).contains(&ids.len()));
-        Self { renewal, history: history.unwrap_or_default(), history_groups: groups.unwrap_or_default(), unknown }
+        let root = take(&mut unknown, ROOT_KEY, RootHandover::is_within_limits);
+        Self {
+            renewal,
+            history: history.unwrap_or_default(),
+            history_groups: groups.unwrap_or_default(),
+            root,
+            unknown,
+        }
     }
 
     /// Returns the encoded roster body with its extension fields replaced by these. Its partners stay.
@@ -85,6 +96,7 @@ impl RosterExtensions {
         if !self.history_groups.is_empty() {
             fields.insert(HISTORY_GROUPS_KEY, codec::encode(&self.history_groups));
         }
+        fields.extend(self.root.as_ref().map(|handover| (ROOT_KEY, codec::encode(handover))));
         let mut entries = codec::map_entries(body)?;
         entries.retain(|key, _| *key <= PARTNERS_KEY);
         entries.extend(fields.iter().map(|(key, value)| (*key, value.as_slice())));
@@ -159,6 +171,7 @@ mod tests {
             renewal: Some("desk.example:7444".parse().unwrap()),
             history: vec![grant(1), grant(2)],
             history_groups: BTreeSet::from([GroupId([3; 16])]),
+            root: None,
             unknown: BTreeMap::from([(2000, vec![0x01])]),
         };
         let body = fields.append_to(&BODY).unwrap();

@@ -17,6 +17,8 @@ mod proof;
 pub mod proven_leaf;
 pub mod renewal;
 pub mod rescue;
+pub mod root_handover;
+mod root_history;
 pub mod roster;
 pub mod rules;
 pub mod snapshot;

@@ -1,10 +1,12 @@
-//! Tests for valid and invalid rescues of a three-hub consortium that has lost its officers.
+//! Tests for valid and invalid rescues of a three-hub consortium that has lost its officers, and for replacing its root.
 
 use sha2::{Digest, Sha256};
 
 use super::super::chain::{RosterAcceptance, RosterChain, RosterFile};
-use super::super::digest::{p384_spki, roster_digest};
+use super::super::digest::{consortium_id, p384_spki, roster_digest, roster_signing_bytes};
+use super::super::extensions::RosterExtensions;
 use super::super::fixtures::*;
+use super::super::root_handover::{CaCertificates, HandoverTerms, RootHandover, RootHandoverError};
 use super::super::roster::{RosterBody, SignedRoster};
 use super::super::verify::{RosterError, verify_founding, verify_next};
 use super::*;
@@ -28,10 +30,17 @@ fn certificate() -> Vec<u8> {
     [b"names and dates".as_slice(), &p384_spki(&root_key()), b"extensions and signature"].concat()
 }
 
-/// Version 1 with three hubs, under the root key above.
+/// Version 0 under the root key above.
+fn founding() -> VerifiedRoster {
+    let body = RosterBody { root_certificate: Sha256::digest(certificate()).into(), ..founding_body() };
+    let signed = sign(&body, &OFFICERS);
+    verify_founding(&consortium_id(&signed.body), &signed, &FakeVerifier).unwrap()
+}
+
+/// Version 1 with three hubs.
 fn before() -> VerifiedRoster {
     let founding = founding();
-    let body = RosterBody { root_certificate: Sha256::digest(certificate()).into(), ..with_hubs(&founding) };
+    let body = with_hubs(&founding);
     verify_next(&founding, &sign(&body, &OFFICERS[..2]), NOW, &FakeVerifier).unwrap()
 }
 
@@ -226,7 +235,75 @@ fn a_rescue_that_comes_late_undoes_what_the_old_quorum_resolved() {
 fn a_founding_is_not_rescued() {
     let before = before();
     let rescue = rescued(&before, &new_officers(&before)).rescue;
-    let signed = SignedRoster { rescue, ..sign(&founding_body(), &OFFICERS) };
+    let signed = SignedRoster { rescue, ..founding().signed().clone() };
     let refused = verify_founding(&founding().consortium(), &signed, &FakeVerifier).unwrap_err();
     assert_eq!(refused, RescueError::NothingToRescue.into());
+}
+
+fn new_root_key() -> P384PublicKey {
+    [6; 97].into()
+}
+
+/// Version 2, which replaces the root. `change` edits the terms before `signer` signs them.
+fn replacement(signer: &P384PublicKey, change: fn(&mut HandoverTerms)) -> SignedRoster {
+    let before = before();
+    let old = CaCertificates { root: certificate(), issuing: vec![1] };
+    let new = CaCertificates { root: p384_spki(&new_root_key()), issuing: vec![2] };
+    let body = next_body(&before, |body| body.root_certificate = new.root_digest());
+    let mut terms = HandoverTerms { old, new, expires: body.issued };
+    change(&mut terms);
+    let signature = stretch(signer.as_bytes(), &terms.signing_bytes(&before.consortium())).into();
+    let fields = RosterExtensions { root: Some(RootHandover { terms, signature }), ..RosterExtensions::default() };
+    let mut signed = sign(&body, &OFFICERS[..2]);
+    signed.body = fields.append_to(&signed.body).unwrap();
+    let message = roster_signing_bytes(&before.consortium(), body.version, &roster_digest(&signed.body));
+    for entry in &mut signed.signatures {
+        entry.signatures = officer_signatures(&entry.role, &message);
+    }
+    signed
+}
+
+#[test]
+fn replacing_the_root_needs_the_old_root_and_a_quorum() {
+    let before = before();
+    let refused = |signed: SignedRoster, expected: RosterError| {
+        assert_eq!(verify_next(&before, &signed, NOW, &FakeVerifier).unwrap_err(), expected);
+    };
+    let quorum_alone = sign(&next_body(&before, |body| body.root_certificate = [1; 32]), &OFFICERS);
+    refused(quorum_alone, RootHandoverError::Missing.into());
+    let mut one_officer = replacement(&root_key(), |_| {});
+    one_officer.signatures.truncate(1);
+    refused(one_officer, RosterError::Quorum { count: 1, needed: 2 });
+    refused(replacement(&new_root_key(), |_| {}), RootHandoverError::Signature.into());
+    refused(replacement(&new_root_key(), |terms| terms.old = terms.new.clone()), RootHandoverError::OtherRoot.into());
+    refused(replacement(&root_key(), |terms| terms.new.root.push(0)), RootHandoverError::OtherSuccessor.into());
+    refused(replacement(&root_key(), |terms| terms.expires.0 -= 1), RootHandoverError::Expired.into());
+    refused(replacement(&root_key(), |terms| terms.new.issuing.clear()), RootHandoverError::Missing.into());
+}
+
+#[test]
+fn only_the_new_root_endorses_a_rescue() {
+    let before = verify_next(&before(), &replacement(&root_key(), |_| {}), NOW, &FakeVerifier).unwrap();
+    let body = new_officers(&before);
+    let mut signed = rescued(&before, &body);
+    let error = verify_next(&before, &signed, NOW, &FakeVerifier).unwrap_err();
+    assert_eq!(error, RosterError::Rescue(RescueError::RootCertificate));
+    let message = rescue_signing_bytes(&before.consortium(), body.version, &digest(&body));
+    let signature = stretch(new_root_key().as_bytes(), &message).into();
+    signed.rescue.as_mut().unwrap().endorsement =
+        RootEndorsement { root_certificate: p384_spki(&new_root_key()), signature };
+    assert!(verify_next(&before, &signed, NOW, &FakeVerifier).is_ok());
+}
+
+#[test]
+fn a_conflict_restores_the_old_root_from_the_chain() {
+    let founding = founding();
+    let rosters = vec![founding.signed().clone(), before().signed().clone(), replacement(&root_key(), |_| {})];
+    let mut chain =
+        RosterChain::verify_file(&founding.consortium(), &RosterFile { rosters }, NOW, &FakeVerifier).unwrap();
+    assert_eq!(chain.ca_certificates().unwrap().root, p384_spki(&new_root_key()));
+    assert_eq!(chain.root_replacements().len(), 1);
+    chain.accept(&sign(&next_body(&before(), |_| {}), &OFFICERS[..2]), NOW, &FakeVerifier).unwrap();
+    assert_eq!(chain.ca_certificates().unwrap().root, certificate());
+    assert!(chain.root_replacements().is_empty());
 }

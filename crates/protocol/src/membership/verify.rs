@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use super::digest::{consortium_id, roster_digest, roster_signing_bytes};
 use super::rescue::RescueError;
+use super::root_handover::{RootHandoverError, check_root_change};
 use super::roster::{HubStatus, LogEntry, Officer, RosterBody, SignedRoster};
 use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
@@ -141,7 +142,9 @@ pub(super) fn verify_in(
             check_quorum(signed, &message, &body.officers, body.officers.len(), verifier)?;
         }
     }
-    Ok(VerifiedRoster::new(body, signed.clone(), digest, before.consortium()))
+    let roster = VerifiedRoster::new(body, signed.clone(), digest, before.consortium());
+    check_root_change(&before.consortium(), before.body(), roster.body(), roster.extensions().root.as_ref(), verifier)?;
+    Ok(roster)
 }
 
 /// Checks the fields that must not change between versions.
@@ -305,6 +308,9 @@ pub enum RosterError {
     /// The old quorum cannot override a rescue.
     #[error("one of the conflicting rosters is a rescue, so only another rescue can resolve the conflict")]
     RescueNeeded,
+    /// The root changes without the old root's consent.
+    #[error(transparent)]
+    Root(#[from] RootHandoverError),
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ pub fn finish(
     if let Some(what) = foreign.iter().find(|what| occasion == WelcomePurpose::Enrolment || **what != LOG) {
         return Err(EnrolError::Mismatch(what));
     }
-    check_certificates(&roster, entry, &content.certificates, now)?;
+    check_certificates(&chain, entry, &content.certificates, now)?;
 
     data_dir.set_certificates(&content.certificates)?;
     if matches!(data_dir.chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
@@ -94,7 +94,7 @@ fn join(data_dir: &DataDir, arrived: RosterChain, now: UnixSeconds) -> Result<Ro
 
 /// Validates our own certificate as a peer will.
 fn check_certificates(
-    roster: &VerifiedRoster,
+    chain: &RosterChain,
     entry: &HubEntry,
     certificates: &[CertificateDer],
     now: UnixSeconds,
@@ -107,7 +107,7 @@ fn check_certificates(
     if !transport::spki_digest(&leaf).is_ok_and(|key| entry.tls_keys.contains(&key)) {
         return Err(EnrolError::Mismatch("TLS key in the certificate"));
     }
-    let membership = transport::Membership::new(roster.consortium(), roster.digest(), roster.body(), &root)?;
+    let membership = transport::Membership::of_chain(chain, &root)?;
     let (_keep, reader) = watch::channel(Arc::new(membership));
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.0));
     judge_certificate(reader, &leaf, &[issuing], now).map_err(EnrolError::Certificate)
