@@ -127,7 +127,7 @@ impl SyncEngine {
                 self.judge_all_waiting(&mut step, true);
             }
             SyncEngineInput::PeerUp(hub) => {
-                self.peers.insert(hub, SyncPeerState { heads_asked: now, told: IndexMap::default() });
+                self.peers.insert(hub, SyncPeerState { heads_asked: step.now, told: IndexMap::default() });
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
             SyncEngineInput::PeerDown(hub) => self.peer_down(&mut step, hub),

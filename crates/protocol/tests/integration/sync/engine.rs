@@ -371,3 +371,16 @@ fn leaves_and_headers_of_a_later_version_are_mirrored_and_forwarded() {
     assert_eq!(brief(&announce(&mut by_fetch, 1, &note)), ["Accept", "fetch 0..6 of 6 from 1"]);
     assert_eq!(brief(&package(&mut by_fetch, 1, &own, 0)), ["commit 0..6"]);
 }
+
+#[test]
+fn a_peer_that_connects_after_the_clock_was_set_back_is_asked_once_per_interval() {
+    let mut engine = engine();
+    let earlier = NOW.0 - 3_600;
+    engine.step(UnixSeconds(earlier), SyncEngineInput::PeerUp(hub(1)));
+    let mut is_asked_after = |seconds: u64| {
+        let outputs = engine.step(UnixSeconds(earlier + seconds), SyncEngineInput::Tick);
+        outputs.iter().any(|output| matches!(output, SyncEngineOutput::AskHeads(asked) if *asked == hub(1)))
+    };
+    assert!(!is_asked_after(1));
+    assert!(is_asked_after(HEADS_COMPARE_S));
+}
