@@ -187,6 +187,15 @@ impl Country {
         }
     }
 
+    /// Whether the country is a member of the EU or EEA, whose jurisdictions the default relay rule covers.
+    pub fn is_eea(&self) -> bool {
+        const EEA: [&str; 30] = [
+            "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IS", "IT", "LI",
+            "LT", "LU", "LV", "MT", "NL", "NO", "PL", "PT", "RO", "SE", "SI", "SK",
+        ];
+        EEA.contains(&self.as_str())
+    }
+
     /// The two letters.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("two ASCII letters by construction")
