@@ -299,6 +299,8 @@ pub(crate) enum ConfigError {
     Warninglists(#[source] LoadWarningListsError),
     #[error(transparent)]
     Notify(#[from] cresset_notify::ConfigError),
+    #[error(transparent)]
+    Proxy(#[from] cresset_network::proxy::ProxyError),
     #[error("[timestamps] cannot be used")]
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),
     #[error("{0}")]

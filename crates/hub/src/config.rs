@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
+use cresset_network::Routing;
+use cresset_network::proxy::{Proxy, ProxyError};
 use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
 use cresset_token::KeyStoreConfig;
 use serde::{Deserialize, Serialize};
@@ -82,11 +85,55 @@ pub struct HubNetworkConfig {
     pub listen: Vec<SocketAddr>,
     /// Labels of the networks that this hub is on, the preferred one first: endpoints on others are not dialled.
     pub networks: Vec<String>,
+    /// The HTTP proxy for connections to hubs and to the issuing service.
+    pub proxy: Option<String>,
+    /// A file with `USER:PASSWORD` for the proxy.
+    pub proxy_credentials_file: Option<PathBuf>,
+    /// Whether this hub's sessions may pass through a carrier when no direct path exists.
+    pub use_carriers: bool,
+    /// As a carrier, the MiB per second that this hub forwards for each pair of hubs, in each direction.
+    pub carrier_mib_per_s: Option<NonZeroU32>,
+}
+
+impl HubNetworkConfig {
+    /// The configured proxy.
+    ///
+    /// # Errors
+    /// [`ProxyError`] if its URL or credentials are unusable.
+    pub fn proxy(&self) -> Result<Option<Proxy>, ProxyError> {
+        match (&self.proxy, self.proxy_credentials_file.as_deref()) {
+            (Some(url), credentials) => Proxy::new(url, credentials).map(Some),
+            (None, Some(_)) => Err(ProxyError::Missing),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// The settings for the proxy and for carriers.
+    ///
+    /// # Errors
+    /// As for [`Self::proxy()`].
+    pub fn routing(&self) -> Result<Routing, ProxyError> {
+        const MIB: NonZeroU32 = NonZeroU32::new(1 << 20).expect("not zero");
+        let mut routing = Routing::default();
+        routing.proxy = self.proxy()?;
+        routing.use_carriers = self.use_carriers;
+        if let Some(mib) = self.carrier_mib_per_s {
+            routing.carrier_bytes_per_s = mib.saturating_mul(MIB);
+        }
+        Ok(routing)
+    }
 }
 
 impl Default for HubNetworkConfig {
     fn default() -> Self {
-        Self { listen: vec![SocketAddr::from(([0, 0, 0, 0], 7443))], networks: vec![DEFAULT_NETWORK.into()] }
+        Self {
+            listen: vec![SocketAddr::from(([0, 0, 0, 0], 7443))],
+            networks: vec![DEFAULT_NETWORK.into()],
+            proxy: None,
+            proxy_credentials_file: None,
+            use_carriers: true,
+            carrier_mib_per_s: None,
+        }
     }
 }
 

@@ -26,6 +26,9 @@ pub(crate) const ENVELOPES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cres
 pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/deliver/1");
 pub(crate) const RECEIPTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/receipts/1");
 pub(crate) const ATTACHMENTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/attachments/1");
+pub(crate) const TIME_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/time/1");
+pub(crate) const CARRY_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/carry/1");
+pub(crate) const CARRIED_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/carried/1");
 
 /// Requests are small; responses may fill a frame.
 const LOG_REQUEST_BYTES_MAX: usize = 1 << 10;

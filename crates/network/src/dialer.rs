@@ -59,6 +59,14 @@ impl Dialer {
         }
     }
 
+    /// Dials every hub again soon, because a new path has appeared.
+    pub(crate) fn reset_backoff(&mut self, now: Instant) {
+        for (hub, target) in &mut self.targets {
+            target.failures = 0;
+            target.not_before = if self.me < *hub { now } else { now + HEAD_START };
+        }
+    }
+
     /// A session is established, whichever side dialled.
     pub(crate) fn connected(&mut self, hub: &HubId) {
         if let Some(target) = self.targets.get_mut(hub) {

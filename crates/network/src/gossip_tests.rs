@@ -8,6 +8,7 @@ use libp2p::swarm::{self, Swarm, SwarmEvent};
 
 use super::*;
 use crate::transport::fixture::{Consortium, clock};
+use crate::transport::{CompletedHellos, TunnelTransport};
 
 const CONSORTIUM: ConsortiumId = ConsortiumId([7; 32]);
 const BURST: u32 = 1_500;
@@ -15,7 +16,16 @@ const BURST: u32 = 1_500;
 fn swarm(consortium: &Consortium, hub: usize, behaviour: Behaviour) -> Swarm<Behaviour> {
     let identity = consortium.identity(hub);
     let verifier = Arc::new(cresset_crypto::Verifier);
-    let built = crate::transport::build(&identity, consortium.reader().1, clock(), verifier).unwrap();
+    let tunnels = TunnelTransport::new(|_| unreachable!("only TCP is dialled"), tokio::sync::mpsc::channel(1).1);
+    let built = crate::transport::build(
+        &identity,
+        consortium.reader().1,
+        clock(),
+        verifier,
+        CompletedHellos::default(),
+        tunnels,
+    )
+    .unwrap();
     let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(Duration::from_secs(600));
     Swarm::new(built.transport, behaviour, built.peer, config)
 }

@@ -20,7 +20,7 @@ use super::messages::{
     Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest,
     PeerRosterState, RangeHead, Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
-use super::peers::{Peer, Peers};
+use super::peers::{DialAttempt, Peer, Peers};
 use super::serve::EnvelopeBytes;
 use super::streams::{StreamKind, delivery_is_valid, entries_request_is_valid, envelopes_request_is_valid};
 use crate::rate_limit::RateLimits;
@@ -75,7 +75,24 @@ impl NetworkHandle {
 
     /// The wire version negotiated with `hub`, if it has connected since start-up.
     pub fn wire_version(&self, hub: &HubId) -> Option<u16> {
-        self.peers.wire_version(hub)
+        self.peers.details(hub).wire_version
+    }
+
+    /// This hub's latest attempt to connect to `hub`. It may have failed although the hubs are connected, if `hub` dialled or a
+    /// carrier joins them.
+    pub fn last_dial(&self, hub: &HubId) -> Option<DialAttempt> {
+        self.peers.details(hub).last_dial
+    }
+
+    /// The carrier through which `hub` is connected; `None` for a direct session or none.
+    pub fn carrier(&self, hub: &HubId) -> Option<HubId> {
+        self.peers.details(hub).carrier
+    }
+
+    /// Seconds by which the clock of `hub` is ahead of ours, measured every 30 seconds. `None` without a full session, and for
+    /// releases before 0.4.0.
+    pub fn clock_offset(&self, hub: &HubId) -> Option<i64> {
+        self.peers.get(hub).and(self.peers.details(hub).clock_offset)
     }
 
     /// Whether the peer has subscribed to announcements. A peer sends its subscription only on its first session with a hub, so a

@@ -4,7 +4,7 @@
 //! [`NetworkEvent`], and serves peers through [`Serve`]. Leaves, notes and envelopes are verified by `protocol::sync` and the
 //! store, not here.
 //!
-//! Deliberately absent: identify, Kademlia, relays, hole punching, DNS discovery. Membership is closed and addresses come
+//! Deliberately absent: identify, Kademlia, hole punching, DNS discovery. Membership is closed and addresses come
 //! from the roster.
 //!
 //! This crate is internal to the node; `cresset_node::{network, transport}` are its stable paths.
@@ -14,8 +14,11 @@
 
 mod attachments;
 mod behaviour;
+mod carrier;
+mod clocks;
 mod codec;
 mod dialer;
+mod dialling;
 mod error;
 mod frame;
 #[cfg(any(test, feature = "test-util"))]
@@ -26,8 +29,10 @@ mod gossip;
 mod handle;
 mod messages;
 mod peers;
+pub mod proxy;
 mod rate_limit;
 pub mod resolve;
+mod routing;
 mod serve;
 mod streams;
 mod swarm_task;
@@ -56,7 +61,8 @@ pub use messages::{
     EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest, PeerRosterState, RECEIPTS_PER_REQUEST_MAX, RangeHead,
     Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
-pub use peers::Peer;
+pub use peers::{DialAttempt, Peer};
+pub use routing::Routing;
 pub use serve::{EnvelopeBytes, Serve};
 
 pub use self::error::NetworkError;

@@ -4,6 +4,8 @@
 mod attachment_streams;
 #[path = "dead_link_tests.rs"]
 mod dead_link;
+#[path = "routing_tests.rs"]
+mod routes;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -125,17 +127,27 @@ fn start(consortium: &Consortium, hub: usize, listen: Vec<SocketAddr>, membershi
 }
 
 fn start_as(identity: Identity, listen: Vec<SocketAddr>, membership: Membership) -> RunningNetwork {
+    start_with(identity, listen, membership, clock(), Routing::default())
+}
+
+fn start_with(
+    identity: Identity,
+    listen: Vec<SocketAddr>,
+    membership: Membership,
+    clock: Clock,
+    routing: Routing,
+) -> RunningNetwork {
     let (sender, reader) = watch::channel(Arc::new(membership));
-    let network = Network::start(NetworkParts {
+    let parts = NetworkParts {
         identity,
         membership: reader,
-        clock: clock(),
+        clock,
         verifier: Arc::new(cresset_crypto::Verifier),
         serve: Arc::new(Echo::default()),
         listen,
         networks: vec![],
-    });
-    RunningNetwork { network: network.unwrap(), membership: sender, seen: vec![] }
+    };
+    RunningNetwork { network: Network::start_with(parts, routing).unwrap(), membership: sender, seen: vec![] }
 }
 
 fn start_all(consortium: &Consortium, addresses: &[SocketAddr]) -> Vec<RunningNetwork> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_protocol::ids::{HubId, RosterVersion};
+use cresset_protocol::ids::{HubId, RosterVersion, UnixSeconds};
 use libp2p::PeerId;
 use parking_lot::RwLock;
 
@@ -20,14 +20,36 @@ pub struct Peer {
     pub roster_version: RosterVersion,
 }
 
-/// The shared peer table. Only the swarm task writes to it.
+/// How an attempt to connect to a hub ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DialAttempt {
+    /// The endpoints that were tried, as `HOST:PORT` separated by commas, or `no address`.
+    pub address: String,
+    /// When the attempt ended.
+    pub time: UnixSeconds,
+    /// Why it gave no direct session, in words for an operator; `None` if it did.
+    pub failure: Option<String>,
+}
+
+/// What is known about a hub besides its session.
+#[derive(Clone, Default)]
+pub(crate) struct PeerDetails {
+    /// Wire version of the latest session, kept after it ends.
+    pub(crate) wire_version: Option<u16>,
+    pub(crate) last_dial: Option<DialAttempt>,
+    /// Set while any connection with the hub is carried, because a new stream may use any of them.
+    pub(crate) carrier: Option<HubId>,
+    pub(crate) clock_offset: Option<i64>,
+}
+
+/// The shared peer table. Only the swarm task adds and removes sessions.
 #[derive(Clone, Default)]
 pub(crate) struct Peers {
     hubs: Arc<RwLock<BTreeMap<HubId, Peer>>>,
     /// The hubs that have subscribed to announcements.
     listening: Arc<RwLock<BTreeSet<PeerId>>>,
-    /// Wire version of each hub's latest session, kept after it disconnects.
-    wire_versions: Arc<RwLock<BTreeMap<HubId, u16>>>,
+    details: Arc<RwLock<BTreeMap<HubId, PeerDetails>>>,
 }
 
 impl Peers {
@@ -49,15 +71,24 @@ impl Peers {
     }
 
     pub(crate) fn remove(&self, hub: &HubId) -> Option<Peer> {
+        self.update(*hub, |details| {
+            details.carrier = None;
+            details.clock_offset = None;
+        });
         self.hubs.write().remove(hub)
     }
 
-    pub(crate) fn wire_version(&self, hub: &HubId) -> Option<u16> {
-        self.wire_versions.read().get(hub).copied()
+    pub(crate) fn details(&self, hub: &HubId) -> PeerDetails {
+        self.details.read().get(hub).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn set_wire_version(&self, hub: HubId, version: u16) {
-        self.wire_versions.write().insert(hub, version);
+    pub(crate) fn update(&self, hub: HubId, change: impl FnOnce(&mut PeerDetails)) {
+        change(self.details.write().entry(hub).or_default());
+    }
+
+    /// Whether the session with `hub` can be one leg of a circuit. This keeps every path to one hop.
+    pub(crate) fn is_full_and_direct(&self, hub: &HubId) -> bool {
+        self.get(hub).is_some_and(|peer| !peer.limited) && self.details(hub).carrier.is_none()
     }
 
     pub(crate) fn listens(&self, peer: &PeerId) -> bool {

@@ -16,6 +16,8 @@ pub(crate) enum RateLimitedResource {
     RosterRequests,
     Streams,
     AttachmentRequests,
+    /// Requests to a carrier. Each may cost another hub a handshake.
+    Circuits,
 }
 
 /// The limits of all peers. Reconnecting does not reset them, and the roster bounds their number.
@@ -24,6 +26,7 @@ pub(crate) struct RateLimits {
     gossip_kib: DefaultKeyedRateLimiter<HubId>,
     log_requests: DefaultKeyedRateLimiter<HubId>,
     roster_requests: DefaultKeyedRateLimiter<HubId>,
+    circuits: DefaultKeyedRateLimiter<HubId>,
     streams: DefaultKeyedRateLimiter<HubId>,
     attachment_requests: DefaultKeyedRateLimiter<HubId>,
 }
@@ -39,6 +42,7 @@ impl Default for RateLimits {
             gossip_kib: limit(64 << 10, 256 << 10),
             log_requests: limit(50, 200),
             roster_requests: limit(2, 60),
+            circuits: limit(20, 256),
             streams: limit(500, 1_000),
             attachment_requests: limit(1_000, 1_000),
         }
@@ -53,6 +57,7 @@ impl RateLimits {
             RateLimitedResource::GossipKib => &self.gossip_kib,
             RateLimitedResource::LogRequests => &self.log_requests,
             RateLimitedResource::RosterRequests => &self.roster_requests,
+            RateLimitedResource::Circuits => &self.circuits,
             RateLimitedResource::Streams => &self.streams,
             RateLimitedResource::AttachmentRequests => &self.attachment_requests,
         };

@@ -1,4 +1,4 @@
-//! The serving side of `entries`, `envelopes`, `deliver` and `receipts`.
+//! The serving side of `entries`, `envelopes`, `deliver`, `receipts` and `time`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use futures::{AsyncWrite, StreamExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
 use libp2p_stream::IncomingStreams;
 use minicbor::Encode;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL, RECEIPTS_PROTOCOL};
+use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL, RECEIPTS_PROTOCOL, TIME_PROTOCOL};
 use super::frame::{self, Frame, FrameError};
 use super::messages::{
     Delivery, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead,
@@ -25,6 +26,7 @@ use super::messages::{
 use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, RequestServer, Serve};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
+use crate::transport::Clock;
 
 /// Larger envelope requests use the bulk pool, so that they do not delay deliveries, entries or alerts.
 const BULK_REQUEST_BYTES: u64 = 64 << 10;
@@ -37,10 +39,11 @@ pub(crate) enum StreamKind {
     Envelopes,
     Deliver,
     Receipts,
+    Time,
 }
 
 impl StreamKind {
-    pub(crate) const ALL: [Self; 4] = [Self::Entries, Self::Envelopes, Self::Deliver, Self::Receipts];
+    pub(crate) const ALL: [Self; 5] = [Self::Entries, Self::Envelopes, Self::Deliver, Self::Receipts, Self::Time];
 
     pub(crate) fn protocol(self) -> StreamProtocol {
         match self {
@@ -48,6 +51,7 @@ impl StreamKind {
             Self::Envelopes => ENVELOPES_PROTOCOL,
             Self::Deliver => DELIVER_PROTOCOL,
             Self::Receipts => RECEIPTS_PROTOCOL,
+            Self::Time => TIME_PROTOCOL,
         }
     }
 }
@@ -58,46 +62,48 @@ pub(crate) struct StreamServer {
     pub(crate) server: RequestServer,
     pub(crate) peers: Peers,
     pub(crate) rate_limits: Arc<RateLimits>,
+    pub(crate) clock: Clock,
 }
 
 impl StreamServer {
     /// Serves until the swarm is gone; dropping the future ends every stream.
     pub(crate) async fn run(self, mut incoming: IncomingStreams) {
-        let mut running: JoinSet<HubId> = JoinSet::new();
-        let mut open: BTreeMap<HubId, usize> = BTreeMap::new();
-        loop {
-            tokio::select! {
-                arrived = incoming.next() => match arrived {
-                    Some((peer, stream)) => self.admit(peer, stream, &mut running, &mut open),
-                    None => return,
-                },
-                Some(ended) = running.join_next(), if !running.is_empty() => {
-                    let hub = ended.unwrap_or(HubId([0; 16]));
-                    open.entry(hub).and_modify(|count| *count = count.saturating_sub(1));
-                }
-            }
+        let mut running = JoinSet::new();
+        let mut slots = BTreeMap::new();
+        while let Some((peer, stream)) = incoming.next().await {
+            while running.try_join_next().is_some() {}
+            self.admit(peer, stream, &mut running, &mut slots);
         }
     }
 
-    fn admit(&self, peer: PeerId, mut stream: Stream, running: &mut JoinSet<HubId>, open: &mut BTreeMap<HubId, usize>) {
+    fn admit(
+        &self,
+        peer: PeerId,
+        mut stream: Stream,
+        running: &mut JoinSet<()>,
+        slots: &mut BTreeMap<HubId, Arc<Semaphore>>,
+    ) {
         // Peers without a full session get a reset, which dropping the stream sends.
         let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
-        let count = open.entry(peer.hub).or_default();
+        let of_hub = slots.entry(peer.hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_PEER_MAX)));
         let allowed = self.rate_limits.allow(peer.hub, RateLimitedResource::Streams, 1);
-        if *count >= STREAMS_PER_PEER_MAX || !allowed {
+        let Some(slot) = of_hub.clone().try_acquire_owned().ok().filter(|_| allowed) else {
             tracing::debug!(hub = %peer.hub, kind = ?self.kind, "stream refused: over its rate limit");
             return;
-        }
-        *count += 1;
+        };
+        let clock = self.clock.clone();
         let server = self.server.clone();
         let kind = self.kind;
         running.spawn(async move {
+            // Freed however the task ends, also by a panic.
+            let _slot = slot;
             let serving = async {
                 match kind {
                     StreamKind::Entries => serve_entries(&server, peer, &mut stream).await,
                     StreamKind::Envelopes => serve_envelopes(&server, peer, &mut stream).await,
                     StreamKind::Deliver => serve_delivery(&server, peer, &mut stream).await,
                     StreamKind::Receipts => serve_receipts(&server, peer, &mut stream).await,
+                    StreamKind::Time => respond(&mut stream, Ok(clock())).await,
                 }
             };
             match tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
@@ -105,7 +111,6 @@ impl StreamServer {
                 Ok(Err(error)) => tracing::debug!(hub = %peer.hub, ?kind, %error, "stream ended early"),
                 Err(_) => tracing::debug!(hub = %peer.hub, ?kind, "stream closed: it exceeded the maximum lifetime"),
             }
-            peer.hub
         });
     }
 }

@@ -6,35 +6,39 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::HubId;
-use cresset_protocol::limits::{CONNECTION_AGE_HOURS_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSIONS_PER_MESSAGE_MAX};
-use cresset_protocol::membership::roster::Endpoint;
+use cresset_protocol::limits::{
+    CONNECTION_AGE_HOURS_MAX, HANDSHAKES_CONCURRENT_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSIONS_PER_MESSAGE_MAX,
+};
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
-use futures::StreamExt;
-use libp2p::PeerId;
+use futures::{FutureExt, StreamExt};
+use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError};
 use libp2p::request_response::{Event, Message, OutboundFailure, OutboundRequestId, ResponseChannel};
-use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
-use libp2p::swarm::{self, ConnectionId, Swarm, SwarmEvent};
-use libp2p_stream::Control;
+use libp2p::swarm::{self, ConnectionId, DialError, Swarm, SwarmEvent};
+use libp2p::{PeerId, Stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::behaviour::{Behaviour, BehaviourEvent, FullEvent};
-use super::dialer::Dialer;
+use super::behaviour::{Behaviour, BehaviourEvent, CARRIED_PROTOCOL, CARRY_PROTOCOL, FullEvent};
+use super::carrier::{self, Carrier};
+use super::dialling::Dialling;
 use super::handle::{Command, NetworkHandle, RequestError};
 use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, RosterResponse};
 use super::peers::{Peer, Peers};
+use super::routing::{Routing, open_tunnel};
 use super::serve::RequestServer;
 use super::streams::{StreamKind, StreamServer};
-use super::{Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr, resolve};
+use super::{Network, NetworkError, NetworkEvent, NetworkParts, clocks, gossip, multiaddr};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::transport::{self, AuthenticatedPeer, Member, MembershipReader, peer_id};
+use crate::transport::{self, AuthenticatedPeer, CompletedHellos, MembershipReader, Tunnel, TunnelTransport, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);
 /// Longer than the maximum connection age, which `on_tick` enforces.
 const IDLE_TIMEOUT: Duration = Duration::from_secs((CONNECTION_AGE_HOURS_MAX + 1) * 3_600);
 /// Redial if the peer has not subscribed to gossip within this time; its previous session with us may have died since.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A carried connection outlives its replacement's start by this long, so that neither end sees the session end in between.
+const HANDOVER: Duration = Duration::from_secs(5);
 /// Responses being computed at once; further requests are refused as busy.
 const ANSWERS_PENDING_MAX: usize = 256;
 
@@ -43,23 +47,20 @@ pub(crate) struct SwarmTask {
     topic: gossipsub::IdentTopic,
     membership: MembershipReader,
     server: RequestServer,
-    networks: Vec<String>,
+    me: HubId,
     peers: Peers,
     rate_limits: Arc<RateLimits>,
     commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<NetworkEvent>,
-    control: Control,
-    dialer: Dialer,
+    dialling: Dialling,
     allowed: BTreeSet<PeerId>,
     connections: BTreeMap<ConnectionId, EstablishedConnection>,
-    dialling: BTreeMap<ConnectionId, HubId>,
     /// Events not yet delivered to the node. Announcements are limited by [`EVENTS_WAITING_MAX`]. `PeerUp` and `PeerDown` are never
     /// dropped; the roster and the back-off bound their number.
     waiting: VecDeque<NetworkEvent>,
     log_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<LogResponse, RequestError>>>,
     roster_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<RosterResponse, RequestError>>>,
     answers: JoinSet<OutgoingResponse>,
-    resolving: JoinSet<(HubId, PeerId, Vec<SocketAddr>)>,
 }
 
 /// An established connection and the result of its hello.
@@ -67,6 +68,15 @@ struct EstablishedConnection {
     since: Instant,
     peer: PeerId,
     session: AuthenticatedPeer,
+    carrier: Option<HubId>,
+    dialled_by_smaller_id: bool,
+}
+
+impl EstablishedConnection {
+    /// Higher is better. Both ends rank alike, so they never close each other's choice.
+    fn rank(&self) -> (bool, bool, bool) {
+        (!self.session.limited, self.carrier.is_none(), self.dialled_by_smaller_id)
+    }
 }
 
 enum OutgoingResponse {
@@ -76,41 +86,60 @@ enum OutgoingResponse {
 
 impl SwarmTask {
     /// Builds the swarm, binds the listeners and starts the task.
-    pub(crate) fn spawn(parts: NetworkParts) -> Result<Network, NetworkError> {
+    pub(crate) fn spawn(parts: NetworkParts, routing: Routing) -> Result<Network, NetworkError> {
         let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let peers = Peers::default();
         let rate_limits = Arc::new(RateLimits::default());
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
         let consortium = parts.membership.borrow().consortium;
-        let built = transport::build(&parts.identity, parts.membership.clone(), parts.clock, parts.verifier)?;
-        let behaviour = Behaviour::new(&consortium, built.sessions, parts.membership.clone())?;
+        let sessions = CompletedHellos::default();
+        let behaviour = Behaviour::new(&consortium, sessions.clone(), parts.membership.clone())?;
         let control = behaviour.full.inner.streams.new_control();
+        // This handle only opens streams. With the command channel, it would keep the task alive for ever.
+        let streams = NetworkHandle {
+            control: control.clone(),
+            peers: peers.clone(),
+            rate_limits: rate_limits.clone(),
+            ..NetworkHandle::stopped()
+        };
+        let server = RequestServer::new(parts.serve.clone());
+        let (carried_sender, carried) = mpsc::channel(HANDSHAKES_CONCURRENT_MAX);
+        let services = start_services(&parts, &routing, &streams, &server, carried_sender);
+        let proxy = routing.proxy.clone();
+        let tunnels =
+            TunnelTransport::new(move |tunnel| open_tunnel(streams.clone(), proxy.clone(), tunnel).boxed(), carried);
+        let dialling = Dialling::new(&parts, routing, peers.clone());
+        let built = transport::build(
+            &parts.identity,
+            parts.membership.clone(),
+            parts.clock,
+            parts.verifier,
+            sessions,
+            tunnels,
+        )?;
         let mut task = Self {
             swarm: Swarm::new(built.transport, behaviour, built.peer, config),
             topic: gossip::topic(&consortium),
             membership: parts.membership,
-            server: RequestServer::new(parts.serve),
-            networks: parts.networks,
+            server,
+            me: parts.identity.hub,
             peers: peers.clone(),
             rate_limits: rate_limits.clone(),
             commands,
             events: event_sender,
-            control: control.clone(),
-            dialer: Dialer::new(parts.identity.hub),
+            dialling,
             allowed: BTreeSet::new(),
             connections: BTreeMap::new(),
-            dialling: BTreeMap::new(),
             waiting: VecDeque::new(),
             log_requests: HashMap::new(),
             roster_requests: HashMap::new(),
             answers: JoinSet::new(),
-            resolving: JoinSet::new(),
         };
         parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
         let handshaker = Some(built.handshaker);
         let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
-        Ok(Network { handle, events, task: tokio::spawn(task.run()) })
+        Ok(Network { handle, events, task: tokio::spawn(task.run(services)) })
     }
 
     fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
@@ -125,10 +154,8 @@ impl SwarmTask {
         })
     }
 
-    /// Runs until every [`NetworkHandle`] is gone.
-    async fn run(mut self) {
-        // Owned here, so that the stream servers end with the swarm.
-        let mut servers = self.start_stream_servers();
+    /// Runs until every [`NetworkHandle`] is gone. `services` end with it.
+    async fn run(mut self, mut services: JoinSet<()>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // Cloned because the other `select!` branches borrow `self` mutably.
@@ -146,8 +173,8 @@ impl SwarmTask {
                     Err(_) => break,
                 },
                 Some(Ok(answer)) = self.answers.join_next(), if !self.answers.is_empty() => self.send_answer(answer),
-                Some(Ok((hub, peer, addresses))) = self.resolving.join_next(), if !self.resolving.is_empty() => {
-                    self.dial(hub, peer, addresses);
+                Some(Ok((dial, addresses))) = self.dialling.resolving.join_next(), if !self.dialling.resolving.is_empty() => {
+                    self.dialling.dial(&mut self.swarm, dial, addresses);
                 }
                 permit = events.reserve(), if !self.waiting.is_empty() => {
                     // The receiver is gone, so the node is shutting down.
@@ -159,23 +186,7 @@ impl SwarmTask {
                 _ = ticks.tick() => self.on_tick(Instant::now()),
             }
         }
-        servers.shutdown().await;
-    }
-
-    fn start_stream_servers(&mut self) -> JoinSet<()> {
-        let mut servers = JoinSet::new();
-        for kind in StreamKind::ALL {
-            let server = StreamServer {
-                kind,
-                server: self.server.clone(),
-                peers: self.peers.clone(),
-                rate_limits: self.rate_limits.clone(),
-            };
-            if let Ok(incoming) = self.control.accept(kind.protocol()) {
-                servers.spawn(server.run(incoming));
-            }
-        }
-        servers
+        services.shutdown().await;
     }
 
     /// Brings allow list, dial targets and live sessions in line with the newest roster.
@@ -191,8 +202,10 @@ impl SwarmTask {
             self.swarm.behaviour_mut().allowed.allow_peer(*new);
         }
         self.allowed = allowed;
-        self.dialer.set_targets(membership.admitted().map(|member| member.hub), Instant::now());
-        self.close(|live| !live.session.stands(&membership));
+        self.dialling.schedule.set_targets(membership.admitted().map(|member| member.hub), Instant::now());
+        self.close(|live| {
+            !live.session.stands(&membership) || live.carrier.is_some_and(|hub| !membership.may_carry(&hub))
+        });
     }
 
     /// Closes the matching connections individually, because a hub has several peer ids during a key rotation.
@@ -205,48 +218,22 @@ impl SwarmTask {
 
     fn on_tick(&mut self, now: Instant) {
         let peers = self.peers.clone();
-        for (hub, failures) in self.dialer.due(now, |hub| peers.get(hub).is_some()) {
-            let membership = self.membership.borrow().clone();
-            match membership.hub(&hub).and_then(|member| self.dial_plan(member, failures)) {
-                Some((peer, endpoints)) => {
-                    self.resolving.spawn(async move { (hub, peer, resolve::resolve(&endpoints).await) });
-                }
-                None => self.dialer.failed(&hub, now),
-            }
+        let direct = self.connections.values().filter(|live| live.carrier.is_none());
+        self.dialling.start_due(now, &direct.map(|live| live.session.hub).collect());
+        // The best rank among each hub's connections that are old enough to replace a carried one.
+        let mut settled = BTreeMap::new();
+        for live in self.connections.values().filter(|live| now.saturating_duration_since(live.since) > HANDOVER) {
+            let best = settled.entry(live.session.hub).or_insert(live.rank());
+            *best = live.rank().max(*best);
         }
         let age_max = Duration::from_secs(CONNECTION_AGE_HOURS_MAX * 3_600);
         self.close(|live| {
             let age = now.saturating_duration_since(live.since);
             let is_silent = !live.session.limited && !peers.listens(&live.peer);
-            age > age_max || is_silent && age > SILENCE_MAX
+            let is_replaced =
+                live.carrier.is_some() && settled.get(&live.session.hub).is_some_and(|best| *best > live.rank());
+            is_replaced || age > age_max || is_silent && age > SILENCE_MAX
         });
-    }
-
-    /// During a key rotation a hub has two TLS keys; failed dials alternate between them.
-    fn dial_plan(&self, member: &Member, failures: u32) -> Option<(PeerId, Vec<Endpoint>)> {
-        let endpoints = resolve::select(&member.endpoints, &self.networks);
-        let keys = member.tls_keys.len();
-        let key = member.tls_keys.get(failures as usize % keys.max(1))?;
-        (!endpoints.is_empty()).then(|| (peer_id(key), endpoints))
-    }
-
-    fn dial(&mut self, hub: HubId, peer: PeerId, addresses: Vec<SocketAddr>) {
-        let options = DialOpts::peer_id(peer)
-            .addresses(addresses.into_iter().map(multiaddr).collect())
-            .condition(PeerCondition::DisconnectedAndNotDialing)
-            // Dialling from the listening port could cause a TCP simultaneous open, in which both ends act as TLS client.
-            .allocate_new_port()
-            .build();
-        let connection = options.connection_id();
-        match self.swarm.dial(options) {
-            Ok(()) => {
-                self.dialling.insert(connection, hub);
-            }
-            Err(error) => {
-                tracing::debug!(%hub, %error, "cannot dial");
-                self.dialer.failed(&hub, Instant::now());
-            }
-        }
     }
 
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -254,9 +241,8 @@ impl SwarmTask {
             SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Gossip(event))) => self.on_gossip(event),
             SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Log(event))) => self.on_log(event),
             SwarmEvent::Behaviour(BehaviourEvent::Roster(event)) => self.on_roster(event),
-            SwarmEvent::ConnectionEstablished { peer_id, connection_id, .. } => {
-                let dialled = self.dialling.remove(&connection_id);
-                self.on_established(peer_id, connection_id, dialled);
+            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+                self.on_established(peer_id, connection_id, &endpoint);
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, cause, .. } => {
                 if num_established == 0 {
@@ -270,10 +256,7 @@ impl SwarmTask {
                 }
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
-                if let Some(hub) = self.dialling.remove(&connection_id) {
-                    tracing::debug!(%hub, %error, "dial failed");
-                    self.dialer.failed(&hub, Instant::now());
-                }
+                self.dialling.failed(&mut self.swarm, connection_id, &error);
             }
             SwarmEvent::IncomingConnectionError { error, .. } => tracing::debug!(%error, "incoming connection refused"),
             SwarmEvent::NewListenAddr { address, .. } => tracing::info!(%address, "listening for hubs"),
@@ -283,34 +266,46 @@ impl SwarmTask {
         }
     }
 
-    fn on_established(&mut self, peer: PeerId, connection: ConnectionId, dialled: Option<HubId>) {
+    fn on_established(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
+        let carrier = Tunnel::carrier(endpoint.get_remote_address());
         let membership = self.membership.borrow().clone();
         // Check again: a roster change since admission would have missed this connection, which was not yet tracked.
         let session = self.swarm.behaviour().full.session(peer, connection);
+        let session = session.filter(|_| carrier.is_none_or(|hub| membership.may_carry(&hub)));
         let Some(session) = session.filter(|session| session.stands(&membership)).cloned() else {
             self.swarm.close_connection(connection);
-            dialled.iter().for_each(|hub| self.dialer.failed(hub, Instant::now()));
+            self.dialling.failed(&mut self.swarm, connection, &DialError::Aborted);
             return;
         };
         let hub = session.hub;
-        self.connections.insert(connection, EstablishedConnection { since: Instant::now(), peer, session });
+        if let Some(carrier) = carrier {
+            tracing::info!(%hub, %carrier, "connected through a carrier");
+        }
+        let dialled_by_smaller_id = endpoint.is_dialer() == (self.me < hub);
+        let live = EstablishedConnection { since: Instant::now(), peer, session, carrier, dialled_by_smaller_id };
+        self.connections.insert(connection, live);
+        self.dialling.established(hub, connection);
         self.show(hub);
     }
 
     /// Puts the hub's best session in the peer table. Prefers a full one, since a stolen, replaced key can still get a limited one.
     fn show(&mut self, hub: HubId) {
         let of_hub = self.connections.values().filter(|live| live.session.hub == hub);
+        let carrier = of_hub.clone().find_map(|live| live.carrier);
         let Some(best) = of_hub.max_by_key(|live| (!live.session.limited, live.since)) else {
             if self.peers.remove(&hub).is_some() {
-                self.dialer.lost(&hub, Instant::now());
+                self.dialling.schedule.lost(&hub, Instant::now());
                 self.waiting.push_back(NetworkEvent::PeerDown(hub));
             }
             return;
         };
         let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
         let peer = Peer { hub, peer: best.peer, limited, roster_version };
-        self.peers.set_wire_version(hub, version);
-        self.dialer.connected(&hub);
+        self.peers.update(hub, |details| {
+            details.wire_version = Some(version);
+            details.carrier = carrier;
+        });
+        self.dialling.schedule.connected(&hub);
         if self.peers.insert(peer) != Some(peer) {
             tracing::debug!(%hub, limited = peer.limited, "session established");
             self.waiting.push_back(NetworkEvent::PeerUp(peer));
@@ -435,6 +430,42 @@ impl SwarmTask {
     }
 }
 
+/// Starts the tasks that serve streams, carry circuits and compare clocks.
+fn start_services(
+    parts: &NetworkParts,
+    routing: &Routing,
+    network: &NetworkHandle,
+    server: &RequestServer,
+    carried: mpsc::Sender<(Tunnel, Stream)>,
+) -> JoinSet<()> {
+    let me = parts.identity.hub;
+    let mut control = network.control.clone();
+    let mut services = JoinSet::new();
+    for kind in StreamKind::ALL {
+        let server = StreamServer {
+            kind,
+            server: server.clone(),
+            peers: network.peers.clone(),
+            rate_limits: network.rate_limits.clone(),
+            clock: parts.clock.clone(),
+        };
+        if let Ok(incoming) = control.accept(kind.protocol()) {
+            services.spawn(server.run(incoming));
+        }
+    }
+    if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
+        let carrier = Carrier::new(me, network.clone(), parts.membership.clone(), routing.carrier_bytes_per_s);
+        services.spawn(carrier.run(incoming));
+    }
+    if routing.use_carriers
+        && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
+    {
+        services.spawn(carrier::accept(me, network.clone(), parts.membership.clone(), incoming, carried));
+    }
+    services.spawn(clocks::compare(network.clone(), parts.clock.clone()));
+    services
+}
+
 /// The rate limit that a request counts against. Pushing no suspensions only reads this hub's state, so it gets the higher limit.
 fn cost(request: &RosterRequest) -> RateLimitedResource {
     match request {
@@ -481,6 +512,14 @@ impl Network {
     /// # Errors
     /// [`NetworkError`] if the identity is unusable or an address cannot be bound.
     pub fn start(parts: NetworkParts) -> Result<Self, NetworkError> {
-        SwarmTask::spawn(parts)
+        Self::start_with(parts, Routing::default())
+    }
+
+    /// Like [`Network::start`], with settings for a proxy and carriers.
+    ///
+    /// # Errors
+    /// As for [`Network::start`].
+    pub fn start_with(parts: NetworkParts, routing: Routing) -> Result<Self, NetworkError> {
+        SwarmTask::spawn(parts, routing)
     }
 }

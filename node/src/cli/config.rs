@@ -7,6 +7,7 @@ use cresset_api::output::bytes;
 use cresset_api::{ExitCode, Output, Table};
 use cresset_gateway::outbound::{EgressSettings, OutboundClient, read_secret};
 use cresset_hub::config::BackendKind;
+use cresset_network::Routing;
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::KeyStoreConfig;
@@ -35,7 +36,8 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     config.checks()?;
     cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
-    let mut settings = settings(&config, &detectors);
+    let routing = config.hub.network.routing().map_err(ConfigError::from)?;
+    let mut settings = settings(&config, &detectors, &routing);
     let databases = crate::storage::check(&config.hub)?;
     settings.push(("storage.backend", if databases.is_empty() { "embedded" } else { "postgres" }.to_owned()));
     settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
@@ -71,7 +73,7 @@ fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) 
     })
 }
 
-fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String)> {
+fn settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&'static str, String)> {
     let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
     let listen = if listen.is_empty() { "nowhere: outgoing connections only".to_owned() } else { listen.join(", ") };
     vec![
@@ -80,6 +82,9 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("former_keys", config.hub.former_keys.as_ref().map_or("none".to_owned(), place)),
         ("network.listen", listen),
         ("network.networks", config.hub.network.networks.join(", ")),
+        ("network.proxy", routing.proxy.as_ref().map_or("none".to_owned(), ToString::to_string)),
+        ("network.use_carriers", routing.use_carriers.to_string()),
+        ("network.carrier_mib_per_s", (routing.carrier_bytes_per_s.get() >> 20).to_string()),
         ("api.socket", config.api.socket.display().to_string()),
         ("metrics.listen", config.metrics.listen.to_string()),
         ("log.sign_wait_s", config.hub.log.sign_wait_s.to_string()),

@@ -63,6 +63,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     }
     let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
     optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
+    optional.push(&mut hub.network.proxy_credentials_file);
     optional.extend(config.console.paths());
     optional.push(&mut config.attachments.directory);
     let databases = hub.storage.database.iter_mut().chain(&mut hub.storage.key_database);

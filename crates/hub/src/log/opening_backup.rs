@@ -13,7 +13,6 @@ use thiserror::Error;
 
 use super::audiences::roster_terms;
 use super::{LocalLog, mark, set_mark};
-use crate::membership::is_eea;
 
 /// Cursor with the log size up to which openings are backed up.
 const DONE: &str = "own-log/backed-up";
@@ -65,7 +64,7 @@ pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
     let snapshot = local.membership.snapshot();
     let owner = snapshot.roster.hub_by_log(log).map(|hub| hub.id);
     let active = snapshot.active();
-    let others = active.iter().filter(|hub| Some(hub.id) != owner && is_eea(hub.jurisdiction));
+    let others = active.iter().filter(|hub| Some(hub.id) != owner && hub.jurisdiction.is_eea());
     keepers(log, others.map(|hub| hub.id))
 }
 

@@ -5,13 +5,12 @@ use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{HubId, LogId};
 
 use super::LocalLog;
-use crate::membership::is_eea;
 
 /// Whether a peer may be given an envelope. The relay rule decides, except for the envelope's origin.
 pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
     let is_origin = |hub| owns(local, hub, log);
-    let european = |hub| snapshot.roster.hub(hub).is_some_and(|hub| is_eea(hub.jurisdiction));
+    let european = |hub| snapshot.roster.hub(hub).is_some_and(|hub| hub.jurisdiction.is_eea());
     match relay {
         // A restored hub gets its own envelopes back.
         _ if is_origin(peer.hub) => true,
@@ -30,13 +29,13 @@ pub(crate) fn owns(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
 pub(crate) fn may_gossip(local: &LocalLog, relay: RelayScope) -> bool {
     match relay {
         RelayScope::Members => true,
-        RelayScope::Europe => local.membership.snapshot().active().iter().all(|hub| is_eea(hub.jurisdiction)),
+        RelayScope::Europe => local.membership.snapshot().active().iter().all(|hub| hub.jurisdiction.is_eea()),
         RelayScope::Nobody => false,
     }
 }
 
 pub(crate) fn may_fetch(local: &LocalLog, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
-    let european = snapshot.roster.hub(&local.me).is_some_and(|hub| is_eea(hub.jurisdiction));
+    let european = snapshot.roster.hub(&local.me).is_some_and(|hub| hub.jurisdiction.is_eea());
     !local.leaving.is_ordered() && (relay == RelayScope::Members || european)
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_network::{PeerRosterState, transport};
-use cresset_protocol::ids::{Country, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSION_INTERVAL_SECONDS};
 use cresset_protocol::membership::chain::{ChainError, RosterAcceptance, RosterChain};
 use cresset_protocol::membership::roster::{GroupDocument, HubEntry, RosterBody, SignedRoster};
@@ -34,17 +34,6 @@ use crate::state::orders::OperatorRestrictions;
 
 pub use crate::membership::block::{BlockedHubs, HubBlockReason};
 pub use crate::membership::snapshot::MembershipSnapshot;
-
-/// Countries whose jurisdiction the default relay rule covers: EU and EEA member states.
-const EEA: [&str; 30] = [
-    "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IS", "IT", "LI", "LT",
-    "LU", "LV", "MT", "NL", "NO", "PL", "PT", "RO", "SE", "SI", "SK",
-];
-
-/// Whether a jurisdiction lies in the EU or EEA.
-pub(crate) fn is_eea(jurisdiction: Country) -> bool {
-    EEA.contains(&jurisdiction.as_str())
-}
 
 /// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
 /// set back since must neither stop this hub from starting nor reinstate a suspended hub.

@@ -40,7 +40,7 @@ impl HubCredentials {
         clock: &Clock,
         serve: Arc<dyn Serve>,
     ) -> Result<Network, StartError> {
-        Ok(Network::start(NetworkParts {
+        let parts = NetworkParts {
             identity: connection_keys::identity(self.me, keys, self.chain.clone())?,
             membership: self.membership.transport(),
             clock: clock.clone(),
@@ -48,6 +48,7 @@ impl HubCredentials {
             serve,
             listen: config.network.listen.clone(),
             networks: config.network.networks.clone(),
-        })?)
+        };
+        Ok(Network::start_with(parts, config.network.routing()?)?)
     }
 }

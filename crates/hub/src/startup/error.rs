@@ -35,6 +35,9 @@ pub enum StartError {
     /// The network cannot be started.
     #[error(transparent)]
     Network(#[from] NetworkError),
+    /// The proxy settings are unusable.
+    #[error(transparent)]
+    Proxy(#[from] cresset_network::proxy::ProxyError),
     /// The policy does not load.
     #[error(transparent)]
     Policy(#[from] EngineError),

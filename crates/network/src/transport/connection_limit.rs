@@ -2,7 +2,7 @@
 //! source, so that one sender cannot fill the inbound limit.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use cresset_protocol::limits::{HANDSHAKES_CONCURRENT_MAX, HANDSHAKES_PER_SOURCE_MAX};
@@ -81,7 +81,8 @@ fn ip(address: &Multiaddr) -> Option<IpAddr> {
     match address.iter().next()? {
         Protocol::Ip4(ip) => Some(ip.into()),
         Protocol::Ip6(ip) => Some(IpAddr::from(ip).to_canonical()),
-        _ => None,
+        // Carried connections count as one source, so that they cannot crowd out direct ones.
+        _ => Some(Ipv4Addr::UNSPECIFIED.into()),
     }
 }
 

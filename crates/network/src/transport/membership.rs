@@ -23,6 +23,9 @@ pub type MembershipReader = watch::Receiver<Arc<Membership>>;
 /// Protocol versions that this build speaks.
 pub const SUPPORTED_VERSIONS: VersionRange = WIRE_VERSIONS;
 
+/// The roster role of a hub that may forward the sessions of others.
+pub const CARRIER_ROLE: &str = "carrier";
+
 /// Immutable view of one accepted roster version, indexed for the transport.
 #[derive(Clone, Debug)]
 pub struct Membership {
@@ -61,6 +64,8 @@ pub struct Member {
     former_authentication_keys: Vec<FormerKey>,
     /// Where to dial.
     pub endpoints: Vec<Endpoint>,
+    /// Whether it has the carrier role, and a jurisdiction that may relay.
+    is_carrier: bool,
 }
 
 /// An authentication key that a roster has replaced.
@@ -181,6 +186,11 @@ impl Membership {
         self.hubs.get(hub)
     }
 
+    /// Whether `hub` is active, has the role [`CARRIER_ROLE`], and is under EU or EEA jurisdiction.
+    pub fn may_carry(&self, hub: &HubId) -> bool {
+        self.hub(hub).is_some_and(|member| member.is_carrier && member.status == HubStatus::Active)
+    }
+
     /// Hubs that may connect, in ascending hub id.
     pub fn admitted(&self) -> impl Iterator<Item = &Member> {
         self.hubs.values().filter(|hub| hub.may_connect())
@@ -198,6 +208,7 @@ impl Member {
             authentication_key: entry.authentication_key.clone(),
             former_authentication_keys: Vec::new(),
             endpoints: entry.endpoints.clone(),
+            is_carrier: entry.roles.contains(CARRIER_ROLE) && entry.jurisdiction.is_eea(),
         }
     }
 

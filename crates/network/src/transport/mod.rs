@@ -1,9 +1,10 @@
 //! The transport between hubs (`protocol-spec/07-transport.md`): TCP, hybrid-only TLS 1.3, the hello, yamux.
 //!
 //! A connection that libp2p sees is already authenticated: certificate, roster, and ML-DSA-65 signature over the TLS
-//! session. Deliberately absent: multistream-select before or around TLS, Noise, QUIC, relays, and any second key
+//! session. Deliberately absent: multistream-select before or around TLS, Noise, QUIC, and any second key
 //! exchange.
 
+mod causes;
 mod coalesce;
 mod connection_limit;
 mod handshake;
@@ -18,22 +19,26 @@ mod sessions;
 mod signer;
 mod tls;
 mod trust;
+mod tunnel;
 mod verifier;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX};
 use cresset_protocol::signing::SignatureVerifier;
+use futures::TryFutureExt;
 use futures::io::BufReader;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::timeout::TransportTimeout;
+use libp2p::core::transport::timeout::{TransportTimeout, TransportTimeoutError};
 use libp2p::core::transport::{Boxed, Transport as _};
 use libp2p::core::upgrade::{InboundConnectionUpgrade as _, OutboundConnectionUpgrade as _};
 use libp2p::{tcp, yamux};
 
+pub(crate) use causes::describe_io_error;
 pub use handshake::HandshakeError;
 pub(crate) use handshake::Handshaker;
 pub use hello::{
@@ -41,11 +46,14 @@ pub use hello::{
     RosterRelation,
 };
 pub(crate) use idle::IDLE_TIMEOUT;
-pub use membership::{Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id};
+pub use membership::{
+    CARRIER_ROLE, Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id,
+};
 pub use profile::ProfileError;
 pub use revocation::{ListError, RevocationList, Revocations, Serial};
 pub(crate) use sessions::{CompletedHellos, ConnectionRoute};
 pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest};
+pub(crate) use tunnel::{Tunnel, TunnelStream, TunnelTransport};
 pub use verifier::{ALL as SIGNATURES, CertificateRefused, judge_certificate};
 
 pub use self::AuthenticatedPeer as Authenticated; // former name
@@ -59,7 +67,6 @@ const BUFFER_BYTES: usize = 128 << 10;
 pub(crate) struct BuiltTransport {
     pub(crate) transport: Boxed<(PeerId, StreamMuxerBox)>,
     pub(crate) peer: PeerId,
-    pub(crate) sessions: CompletedHellos,
     pub(crate) handshaker: Arc<Handshaker>,
 }
 
@@ -68,18 +75,29 @@ pub(crate) fn build(
     membership: MembershipReader,
     clock: Clock,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
+    sessions: CompletedHellos,
+    tunnels: TunnelTransport,
 ) -> Result<BuiltTransport, TlsError> {
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
     let greeter = handshaker.clone();
     let own_key = handshaker.presence().own_key;
-    let sessions = CompletedHellos::default();
     let places = connection_limit::HandshakeSlots::new();
-    let table = sessions.clone();
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-    let transport = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT)
-        .and_then(move |stream, endpoint| upgrade(greeter.clone(), places.clone(), table.clone(), stream, endpoint))
+    let tcp = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT).map_err(|error| {
+        let error = match error {
+            TransportTimeoutError::Timeout => io::Error::from(io::ErrorKind::TimedOut),
+            TransportTimeoutError::TimerError(error) | TransportTimeoutError::Other(error) => error,
+        };
+        io::Error::other(describe_io_error(&error))
+    });
+    let transport = tunnels
+        .or_transport(tcp)
+        .and_then(move |stream, endpoint| {
+            upgrade(greeter.clone(), places.clone(), sessions.clone(), stream, endpoint)
+                .map_err(|error| io::Error::other(causes::describe_handshake_error(&error)))
+        })
         .boxed();
-    Ok(BuiltTransport { transport, peer: peer_id(&own_key), sessions, handshaker })
+    Ok(BuiltTransport { transport, peer: peer_id(&own_key), handshaker })
 }
 
 async fn upgrade<S: handshake::Socket + 'static>(

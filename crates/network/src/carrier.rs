@@ -1,0 +1,208 @@
+//! Circuits: a carrier joins two streams, over which two hubs run their own handshake (`protocol-spec/07-transport.md`, 7.6).
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::HubId;
+use futures::io::{ReadHalf, WriteHalf};
+use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use libp2p::{PeerId, Stream};
+use libp2p_stream::IncomingStreams;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::behaviour::{CARRIED_PROTOCOL, CARRY_PROTOCOL};
+use crate::frame::{self, FRAME_TIMEOUT, FrameError};
+use crate::handle::{NetworkHandle, RequestError};
+use crate::messages::RequestRejection;
+use crate::rate_limit::RateLimitedResource;
+use crate::streams::refuse;
+use crate::transport::{CONNECT_TIMEOUT, MembershipReader, Tunnel};
+
+/// Circuits that begin or end at one hub. Half of a connection's streams remain for its own traffic.
+const CIRCUITS_PER_HUB_MAX: usize = 64;
+/// Circuits from one hub to another, so that no hub can use up another's share.
+const CIRCUITS_PER_PAIR_MAX: usize = 2;
+const BUFFER_BYTES: usize = 32 << 10;
+/// The confirmation fits a new stream's window, so only a stalled connection delays it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Asks `carrier` for a circuit to the hub `to`.
+pub(crate) async fn connect(network: &NetworkHandle, carrier: HubId, to: HubId) -> io::Result<Stream> {
+    let opening = async {
+        let mut stream = network.open(carrier, CARRY_PROTOCOL).await?;
+        frame::write_message(&mut stream, &to).await?;
+        confirmed(stream, to).await
+    };
+    timeout(CONNECT_TIMEOUT, opening).await.unwrap_or(Err(RequestError::TimedOut)).map_err(|error| {
+        io::Error::other(match error {
+            RequestError::Refused(RequestRejection::NotFound) => "the hub is not connected to it",
+            RequestError::Refused(RequestRejection::NotAllowed) => {
+                "the hub refuses carriers, or runs a release before 0.4.0"
+            }
+            RequestError::Refused(RequestRejection::Invalid) => "its role has not reached every hub's roster",
+            RequestError::Refused(RequestRejection::Busy) => "it carries too many sessions",
+            RequestError::Unsupported => "it runs a release before 0.4.0",
+            _ => "it did not open a circuit",
+        })
+    })
+}
+
+/// Waits for the confirmation that the stream leads to `to`. Only the handshake proves it.
+async fn confirmed(mut stream: Stream, to: HubId) -> Result<Stream, RequestError> {
+    let reached: HubId = frame::read_message(&mut stream).await?;
+    if reached == to { Ok(stream) } else { Err(RequestError::UnexpectedAnswer) }
+}
+
+/// The hub that opened a stream, if its session can bear a circuit and it is within its rate limit.
+fn admit(network: &NetworkHandle, peer: &PeerId, limit: RateLimitedResource) -> Option<HubId> {
+    let hub = network.peers.by_peer(peer)?.hub;
+    (network.peers.is_full_and_direct(&hub) && network.rate_limits.allow(hub, limit, 1)).then_some(hub)
+}
+
+/// Passes the circuits that end at this hub to the transport.
+pub(crate) async fn accept(
+    me: HubId,
+    network: NetworkHandle,
+    membership: MembershipReader,
+    mut incoming: IncomingStreams,
+    transport: mpsc::Sender<(Tunnel, Stream)>,
+) {
+    while let Some((peer, mut stream)) = incoming.next().await {
+        let Some(carrier) = admit(&network, &peer, RateLimitedResource::Streams) else { continue };
+        let may_carry = membership.borrow().may_carry(&carrier);
+        // After any failure, dropping the stream resets it, and the other hub dials again.
+        if !may_carry {
+            let _ = timeout(CONFIRM_TIMEOUT, refuse(&mut stream, RequestRejection::Invalid)).await;
+            continue;
+        }
+        let confirmed = timeout(CONFIRM_TIMEOUT, frame::write_message(&mut stream, &me)).await;
+        if matches!(confirmed, Ok(Ok(()))) {
+            let _ = transport.try_send((Tunnel::Carrier { carrier, to: me }, stream));
+        }
+    }
+}
+
+/// What a limit on open circuits applies to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum CircuitLimit {
+    Hub(HubId),
+    Pair(HubId, HubId),
+}
+
+/// Forwards for other hubs while the roster makes this hub a carrier.
+pub(crate) struct Carrier {
+    me: HubId,
+    network: NetworkHandle,
+    membership: MembershipReader,
+    slots: Mutex<BTreeMap<CircuitLimit, Arc<Semaphore>>>,
+    /// Bytes by sender and receiver. A new circuit does not reset it.
+    budget: DefaultKeyedRateLimiter<(HubId, HubId)>,
+    buffer_bytes: usize,
+}
+
+impl Carrier {
+    pub(crate) fn new(
+        me: HubId,
+        network: NetworkHandle,
+        membership: MembershipReader,
+        bytes_per_s: NonZeroU32,
+    ) -> Self {
+        let budget = RateLimiter::keyed(Quota::per_second(bytes_per_s));
+        // The limiter never grants more than one second's budget at once.
+        let buffer_bytes = BUFFER_BYTES.min(bytes_per_s.get() as usize);
+        Self { me, network, membership, slots: Mutex::default(), budget, buffer_bytes }
+    }
+
+    /// Serves until the swarm is gone; dropping the future ends every circuit.
+    pub(crate) async fn run(self, mut incoming: IncomingStreams) {
+        let carrier = Arc::new(self);
+        let mut running = JoinSet::new();
+        while let Some((peer, stream)) = incoming.next().await {
+            while running.try_join_next().is_some() {}
+            let Some(from) = admit(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
+            let carrier = carrier.clone();
+            running.spawn(async move {
+                if let Err(error) = carrier.serve(from, stream).await {
+                    tracing::debug!(%from, %error, "a circuit ended");
+                }
+            });
+        }
+    }
+
+    async fn serve(&self, from: HubId, mut source: Stream) -> Result<(), FrameError> {
+        let to: HubId = frame::read_message(&mut source).await?;
+        let (target, _slots) = match self.reach(from, to).await {
+            Ok(reached) => reached,
+            Err(rejection) => return refuse(&mut source, rejection).await,
+        };
+        frame::write_message(&mut source, &to).await?;
+        let (source_reader, source_writer) = source.split();
+        let (target_reader, target_writer) = target.split();
+        let Err(error) = tokio::select! {
+            ended = self.forward((from, to), source_reader, target_writer) => ended,
+            ended = self.forward((to, from), target_reader, source_writer) => ended,
+        };
+        Err(FrameError::Io(error))
+    }
+
+    async fn reach(&self, from: HubId, to: HubId) -> Result<(Stream, [OwnedSemaphorePermit; 3]), RequestRejection> {
+        if !self.has_role() || from == to {
+            return Err(RequestRejection::Invalid);
+        }
+        if !self.network.peers.is_full_and_direct(&to) {
+            return Err(RequestRejection::NotFound);
+        }
+        let slots = [
+            self.slot(CircuitLimit::Pair(from, to))?,
+            self.slot(CircuitLimit::Hub(from))?,
+            self.slot(CircuitLimit::Hub(to))?,
+        ];
+        let opening = async { confirmed(self.network.open(to, CARRIED_PROTOCOL).await?, to).await };
+        match opening.await {
+            Ok(stream) => Ok((stream, slots)),
+            Err(RequestError::Unsupported) => Err(RequestRejection::NotAllowed),
+            Err(RequestError::Refused(rejection)) => Err(rejection),
+            Err(_) => Err(RequestRejection::Failed),
+        }
+    }
+
+    fn has_role(&self) -> bool {
+        self.membership.borrow().may_carry(&self.me)
+    }
+
+    fn slot(&self, limit: CircuitLimit) -> Result<OwnedSemaphorePermit, RequestRejection> {
+        let size = match limit {
+            CircuitLimit::Hub(_) => CIRCUITS_PER_HUB_MAX,
+            CircuitLimit::Pair(..) => CIRCUITS_PER_PAIR_MAX,
+        };
+        let slots = self.slots.lock().entry(limit).or_insert_with(|| Arc::new(Semaphore::new(size))).clone();
+        slots.try_acquire_owned().map_err(|_| RequestRejection::Busy)
+    }
+
+    /// Copies one direction. A pair over its budget is slowed rather than cut off, so that its alerts still arrive.
+    async fn forward(
+        &self,
+        pair: (HubId, HubId),
+        mut reader: ReadHalf<Stream>,
+        mut writer: WriteHalf<Stream>,
+    ) -> io::Result<Infallible> {
+        let mut buffer = vec![0; self.buffer_bytes];
+        while self.has_role() {
+            // Both ends ping, so a silent circuit is dead.
+            let length = timeout(FRAME_TIMEOUT, reader.read(&mut buffer)).await??;
+            let cost = NonZeroU32::new(length as u32).ok_or(io::ErrorKind::UnexpectedEof)?;
+            self.budget.until_key_n_ready(&pair, cost).await.map_err(io::Error::other)?;
+            timeout(FRAME_TIMEOUT, writer.write_all(buffer.split_at(length).0)).await??;
+            timeout(FRAME_TIMEOUT, writer.flush()).await??;
+        }
+        Err(io::Error::other("this hub is no longer a carrier"))
+    }
+}

@@ -1,0 +1,50 @@
+//! Compares each peer's clock with ours. The result serves diagnosis only: no check relies on a peer's time.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use futures::future::join_all;
+
+use crate::behaviour::TIME_PROTOCOL;
+use crate::frame;
+use crate::handle::{NetworkHandle, RequestError};
+use crate::transport::Clock;
+
+const TICK: Duration = Duration::from_millis(500);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// A slower response is discarded, because its delay would look like an offset.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Keeps the offsets in the peer table current until the future is dropped.
+pub(crate) async fn compare(network: NetworkHandle, clock: Clock) {
+    let mut asked = BTreeMap::<HubId, Instant>::new();
+    loop {
+        tokio::time::sleep(TICK).await;
+        asked.retain(|hub, at| {
+            let interval = if network.clock_offset(hub).is_some() { REFRESH_INTERVAL } else { RETRY_INTERVAL };
+            network.peers.get(hub).is_some() && at.elapsed() < interval
+        });
+        let mut measurements = Vec::new();
+        for peer in network.peers() {
+            if !peer.limited && !asked.contains_key(&peer.hub) {
+                asked.insert(peer.hub, Instant::now());
+                measurements.push(measure(&network, &clock, peer.hub));
+            }
+        }
+        join_all(measurements).await;
+    }
+}
+
+async fn measure(network: &NetworkHandle, clock: &Clock, hub: HubId) {
+    if let Ok(Ok(theirs)) = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(network, hub)).await {
+        let offset = i64::try_from(theirs.0).unwrap_or(i64::MAX).saturating_sub_unsigned(clock().0);
+        network.peers.update(hub, |details| details.clock_offset = Some(offset));
+    }
+}
+
+pub(crate) async fn request_time(network: &NetworkHandle, hub: HubId) -> Result<UnixSeconds, RequestError> {
+    let mut stream = network.open(hub, TIME_PROTOCOL).await?;
+    Ok(frame::read_message(&mut stream).await?)
+}

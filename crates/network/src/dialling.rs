@@ -1,0 +1,194 @@
+//! Runs dial attempts, first to a hub's endpoints and then through carriers, and records how each ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU8;
+use std::time::Instant;
+
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::roster::Endpoint;
+use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::swarm::{ConnectionId, DialError, Swarm};
+use libp2p::{Multiaddr, PeerId, TransportError};
+use tokio::task::JoinSet;
+
+use crate::behaviour::Behaviour;
+use crate::dialer::Dialer;
+use crate::peers::{DialAttempt, Peers};
+use crate::proxy::authority;
+use crate::routing::Routing;
+use crate::transport::{Clock, MembershipReader, Tunnel, peer_id};
+use crate::{NetworkParts, multiaddr, resolve};
+
+/// Causes logged for one hub between two sessions. The peer can influence their text.
+const LOGGED_CAUSES_MAX: usize = 32;
+
+pub(crate) struct Dialling {
+    pub(crate) schedule: Dialer,
+    /// Attempts that wait for their addresses. The owner passes each result to [`Self::dial`].
+    pub(crate) resolving: JoinSet<(PendingDial, Vec<Multiaddr>)>,
+    running: BTreeMap<ConnectionId, PendingDial>,
+    /// The carriers that this hub can use now.
+    carriers: BTreeSet<HubId>,
+    logged: BTreeMap<HubId, BTreeSet<String>>,
+    membership: MembershipReader,
+    peers: Peers,
+    clock: Clock,
+    networks: Vec<String>,
+    routing: Routing,
+}
+
+pub(crate) struct PendingDial {
+    hub: HubId,
+    peer: PeerId,
+    endpoints: Vec<Endpoint>,
+    /// Why the endpoints failed, once the attempt has moved on to carriers.
+    direct_failure: Option<String>,
+}
+
+impl Dialling {
+    pub(crate) fn new(parts: &NetworkParts, routing: Routing, peers: Peers) -> Self {
+        Self {
+            schedule: Dialer::new(parts.identity.hub),
+            resolving: JoinSet::new(),
+            running: BTreeMap::new(),
+            carriers: BTreeSet::new(),
+            logged: BTreeMap::new(),
+            membership: parts.membership.clone(),
+            peers,
+            clock: parts.clock.clone(),
+            networks: parts.networks.clone(),
+            routing,
+        }
+    }
+
+    /// Begins the attempts that are due. A hub with only a carried session is still dialled, because a direct path is better.
+    pub(crate) fn start_due(&mut self, now: Instant, direct: &BTreeSet<HubId>) {
+        let membership = self.membership.borrow().clone();
+        let is_usable =
+            |hub: &HubId| self.routing.use_carriers && membership.may_carry(hub) && self.peers.is_full_and_direct(hub);
+        let carriers: BTreeSet<HubId> = direct.iter().copied().filter(is_usable).collect();
+        if !carriers.is_subset(&self.carriers) {
+            self.schedule.reset_backoff(now);
+        }
+        self.carriers = carriers;
+        for (hub, failures) in self.schedule.due(now, |hub| direct.contains(hub)) {
+            let dial = membership.hub(&hub).and_then(|member| {
+                // During a key rotation a hub has two TLS keys; failed dials alternate between them.
+                let key = member.tls_keys.get(failures as usize % member.tls_keys.len().max(1))?;
+                let endpoints = resolve::select(&member.endpoints, &self.networks);
+                Some(PendingDial { hub, peer: peer_id(key), endpoints, direct_failure: None })
+            });
+            match dial {
+                Some(dial) => drop(self.resolving.spawn(with_addresses(dial, self.routing.proxy.is_some()))),
+                None => self.schedule.failed(&hub, now),
+            }
+        }
+    }
+
+    pub(crate) fn dial(&mut self, swarm: &mut Swarm<Behaviour>, dial: PendingDial, addresses: Vec<Multiaddr>) {
+        let is_carried = self.peers.details(&dial.hub).carrier.is_some();
+        let mut options = DialOpts::peer_id(dial.peer)
+            .addresses(addresses)
+            .condition(if is_carried { PeerCondition::NotDialing } else { PeerCondition::DisconnectedAndNotDialing })
+            // Dialling from the listening port could cause a TCP simultaneous open, in which both ends act as TLS client.
+            .allocate_new_port();
+        if dial.direct_failure.is_some() {
+            // One carrier at a time, so that no more of them than necessary learn of the pair.
+            options = options.override_dial_concurrency_factor(NonZeroU8::MIN);
+        }
+        let options = options.build();
+        let connection = options.connection_id();
+        self.running.insert(connection, dial);
+        if let Err(error) = swarm.dial(options) {
+            self.failed(swarm, connection, &error);
+        }
+    }
+
+    pub(crate) fn failed(&mut self, swarm: &mut Swarm<Behaviour>, connection: ConnectionId, error: &DialError) {
+        let Some(mut dial) = self.running.remove(&connection) else { return };
+        let hub = dial.hub;
+        let Some(cause) = self.describe(&dial, error) else { return self.schedule.failed(&hub, Instant::now()) };
+        let is_connected = self.peers.get(&hub).is_some();
+        let carriers = self.carriers.iter().filter(|carrier| **carrier != hub);
+        let circuits: Vec<Multiaddr> =
+            carriers.map(|&carrier| Tunnel::Carrier { carrier, to: hub }.address()).collect();
+        let cause = match &dial.direct_failure {
+            Some(direct) => format!("{direct}; {cause}"),
+            None if is_connected || circuits.is_empty() => cause,
+            None => {
+                dial.direct_failure = Some(cause);
+                return self.dial(swarm, dial, circuits);
+            }
+        };
+        self.schedule.failed(&hub, Instant::now());
+        let logged = self.logged.entry(hub).or_default();
+        if !is_connected && logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.clone()) {
+            let country = self.country(&hub);
+            tracing::warn!(%hub, %country, address = %dial.address(), %cause, "cannot connect to a hub");
+        }
+        self.record(&dial, Some(cause));
+    }
+
+    /// A session with `hub` began, whichever side dialled.
+    pub(crate) fn established(&mut self, hub: HubId, connection: ConnectionId) {
+        self.logged.remove(&hub);
+        if let Some(dial) = self.running.remove(&connection) {
+            self.record(&dial, dial.direct_failure.clone());
+        }
+    }
+
+    fn record(&self, dial: &PendingDial, failure: Option<String>) {
+        let attempt = DialAttempt { address: dial.address(), time: (self.clock)(), failure };
+        self.peers.update(dial.hub, |details| details.last_dial = Some(attempt));
+    }
+
+    /// The cause for an operator, or `None` if this hub gave up the attempt itself.
+    fn describe(&self, dial: &PendingDial, error: &DialError) -> Option<String> {
+        let cause = match error {
+            DialError::DialPeerConditionFalse(_) | DialError::Aborted | DialError::Denied { .. } => return None,
+            DialError::NoAddresses if dial.endpoints.is_empty() => {
+                "the roster lists no endpoint on this hub's networks"
+            }
+            DialError::NoAddresses => "the host name does not resolve",
+            DialError::WrongPeerId { .. } | DialError::LocalPeerId { .. } => {
+                "another hub, or another of its keys, answered"
+            }
+            DialError::Transport(errors) => {
+                // Sorted, so that the order in which addresses fail does not make a new cause.
+                let mut causes = BTreeSet::new();
+                for (address, error) in errors {
+                    let prefix =
+                        Tunnel::carrier(address).map(|carrier| format!("carrier {}: ", self.country(&carrier)));
+                    // libp2p displays an I/O error as an empty string.
+                    causes.insert(match error {
+                        TransportError::Other(cause) => format!("{}{cause}", prefix.unwrap_or_default()),
+                        error => error.to_string(),
+                    });
+                }
+                return Some(Vec::from_iter(causes).join("; "));
+            }
+        };
+        Some(cause.to_owned())
+    }
+
+    fn country(&self, hub: &HubId) -> String {
+        self.membership.borrow().hub(hub).map_or_else(|| hub.to_string(), |member| member.country.to_string())
+    }
+}
+
+impl PendingDial {
+    fn address(&self) -> String {
+        let all: Vec<String> = self.endpoints.iter().map(|endpoint| authority(&endpoint.host, endpoint.port)).collect();
+        if all.is_empty() { "no address".to_owned() } else { all.join(", ") }
+    }
+}
+
+/// Leaves names to the proxy, because a machine behind one often cannot resolve them.
+async fn with_addresses(dial: PendingDial, has_proxy: bool) -> (PendingDial, Vec<Multiaddr>) {
+    let addresses = if has_proxy {
+        dial.endpoints.iter().map(|it| Tunnel::Proxy { host: it.host.clone(), port: it.port }.address()).collect()
+    } else {
+        resolve::resolve(&dial.endpoints).await.into_iter().map(multiaddr).collect()
+    };
+    (dial, addresses)
+}
