@@ -3,13 +3,15 @@
 //! Between hubs the roster decides. A hub that has the list rejects a revoked certificate until a newer roster lists its key again
 //! (`protocol-spec/05-membership.md` section 10).
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
-use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use rcgen::RevocationReason;
 use serde_json::json;
@@ -25,11 +27,13 @@ use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
-use crate::{files, membership};
+use crate::{files, membership, revocations};
 
 /// The file name of the current revocation list, in the ceremony's public directory.
 pub(crate) const FILE: &str = "issuing.crl";
 const DAYS: u64 = 7;
+/// The age at which the issuing service replaces the list, so that hubs, which fetch it daily, never hold an outdated one.
+const REISSUE_SECONDS: u64 = (DAYS - 2) * DAY;
 /// How long a revocation stays listed: until the certificate expires, plus one CRL period (RFC 5280 section 3.3).
 const KEPT_SECONDS: u64 = (HUB_DAYS + DAYS) * DAY;
 const SERIAL_BYTES_MAX: usize = 20;
@@ -65,10 +69,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     // Concurrent runs would extend the same list, and one's revocations would be lost.
     let _alone = files::lock(&arguments.authority.ceremony)?;
     let now = clock::now();
-    let before = newest(&path, &authority)?;
-
-    let mut revoked = before.as_ref().map_or_else(Vec::new, entries);
-    revoked.retain(|entry| now.0.saturating_sub(entry.at.0) < KEPT_SECONDS);
+    let mut revoked = all_revoked(&authority)?;
     let mut added = Vec::new();
     for text in &arguments.revoke {
         for serial in serials(text, &chain.current(), &authority)? {
@@ -78,27 +79,81 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
             }
         }
     }
-    // Use at least the current time, so that numbers keep rising even if the previous list was lost.
-    let number = before.as_ref().map_or(0, number_of).saturating_add(1).max(now.0);
-    let name = &chain.founding().body().name;
-    let der = revocation_list(&authority.key()?, name, number, &revoked, now, DAYS)?;
-    let list = <CertificateList>::from_der(&der).map_err(CertificateError::from)?;
-    files::write(&path, list.to_pem(LineEnding::LF).map_err(CertificateError::from)?.as_bytes())?;
+    let list = issue(&authority, &chain, revoked, now)?;
+    let number = number_of(&list);
+    let count = entries(&list).len();
 
     let until = UnixSeconds(now.0.saturating_add(DAYS * DAY));
-    let mut lines =
-        vec![format!("Revocation list {number}, {} entries, until {}.", revoked.len(), clock::words(until))];
+    let mut lines = vec![format!("Revocation list {number}, {count} entries, until {}.", clock::words(until))];
     lines.extend(added.iter().map(|serial| format!("  + {serial}")));
     lines.push(format!("  written to {}", path.display()));
     let json = json!({
-        "number": number, "entries": revoked.len(), "added": added, "next_update": until.0, "file": path,
+        "number": number, "entries": count, "added": added, "next_update": until.0, "file": path,
     });
     Ok(CommandReport::new(lines, json))
 }
 
+/// The current list. Issues a new one if it is missing, due, or lacks a recorded revocation.
+pub(crate) fn current(authority: &IssuingAuthority, chain: &RosterChain, now: UnixSeconds) -> Result<CertificateList> {
+    let _alone = files::lock(&authority.ceremony)?;
+    let revoked = all_revoked(authority)?;
+    let count = |entries: &[CrlEntry]| entries.iter().filter(|entry| is_published(entry, now)).count();
+    let is_current = |list: &CertificateList| {
+        let issued = list.tbs_cert_list.this_update.to_unix_duration().as_secs();
+        now.0.abs_diff(issued) < REISSUE_SECONDS && count(&entries(list)) == count(&revoked)
+    };
+    match newest(authority)?.filter(is_current) {
+        Some(list) => Ok(list),
+        None => issue(authority, chain, revoked, now),
+    }
+}
+
+/// Fails if any certificate for this key was ever revoked. Only `cresset-pki issue` certifies such a key again.
+pub(crate) fn check_not_revoked(authority: &IssuingAuthority, hub: &HubId, key: &P384PublicKey) -> Result<()> {
+    let revoked = all_revoked(authority)?;
+    for certificate in authority.issued(hub)? {
+        let serial = certificate.tbs_certificate().serial_number().as_bytes();
+        if public_key(&certificate)? == *key && revoked.iter().any(|entry| entry.serial == serial) {
+            return Err(PkiError::Revoked(hub.to_string()));
+        }
+    }
+    Ok(())
+}
+
+/// Records the revocations, and signs and writes the next list. The caller holds the lock on the list's directory.
+fn issue(
+    authority: &IssuingAuthority,
+    chain: &RosterChain,
+    mut revoked: Vec<CrlEntry>,
+    now: UnixSeconds,
+) -> Result<CertificateList> {
+    revocations::write(&authority.holder.directory, &revoked)?;
+    revoked.retain(|entry| is_published(entry, now));
+    // Use at least the current time, so that numbers keep rising even if the previous list was lost.
+    let number = newest(authority)?.as_ref().map_or(0, number_of).saturating_add(1).max(now.0);
+    let der = revocation_list(&authority.key()?, &chain.founding().body().name, number, &revoked, now, DAYS)?;
+    let list = <CertificateList>::from_der(&der).map_err(CertificateError::from)?;
+    let pem = list.to_pem(LineEnding::LF).map_err(CertificateError::from)?;
+    files::write(&authority.ceremony.join(FILE), pem.as_bytes())?;
+    Ok(list)
+}
+
+fn is_published(entry: &CrlEntry, now: UnixSeconds) -> bool {
+    now.0.saturating_sub(entry.at.0) < KEPT_SECONDS
+}
+
+/// The recorded revocations and those of the current list, which is all that releases before 0.4.0 kept.
+fn all_revoked(authority: &IssuingAuthority) -> Result<Vec<CrlEntry>> {
+    let listed = newest(authority)?.as_ref().map_or_else(Vec::new, entries);
+    let all = listed.into_iter().chain(revocations::read(&authority.holder.directory)?);
+    let by_serial: BTreeMap<_, _> = all.map(|entry| (entry.serial.clone(), entry)).collect();
+    Ok(by_serial.into_values().collect())
+}
+
 /// Loads the current revocation list, or `None` if none was issued yet.
-pub(crate) fn newest(path: &Path, authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
-    let Some(pem) = files::read_if_present(path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
+pub(crate) fn newest(authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
+    let path = authority.ceremony.join(FILE);
+    let Some(pem) = files::read_if_present(&path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
     Ok(Some(parse_crl(&pem, authority.certificate())?))
 }
 
@@ -118,14 +173,8 @@ pub(crate) fn number_of(list: &CertificateList) -> u64 {
 }
 
 fn reason_of(entry: &RevokedCert) -> RevocationReason {
-    match extension::<CrlReason>(entry.crl_entry_extensions.as_deref()) {
-        Some(CrlReason::KeyCompromise) => RevocationReason::KeyCompromise,
-        Some(CrlReason::AffiliationChanged) => RevocationReason::AffiliationChanged,
-        Some(CrlReason::Superseded) => RevocationReason::Superseded,
-        Some(CrlReason::CessationOfOperation) => RevocationReason::CessationOfOperation,
-        // This program writes no other reasons.
-        _ => RevocationReason::Unspecified,
-    }
+    let code = extension::<CrlReason>(entry.crl_entry_extensions.as_deref());
+    code.map_or(RevocationReason::Unspecified, |code| revocations::reason(code as u32))
 }
 
 fn reason_code(cause: RevocationReasonArgument) -> RevocationReason {

@@ -77,15 +77,15 @@ pub(crate) fn welcome_file(authority: &IssuingAuthority, chain: &RosterChain, re
 }
 
 /// The requesting hub, the key to certify, and the key to encrypt the response to.
-struct CertificateApplicant {
-    hub: HubId,
-    tls_key: P384PublicKey,
+pub(crate) struct CertificateApplicant {
+    pub(crate) hub: HubId,
+    pub(crate) tls_key: P384PublicKey,
     encryption_key: EncryptionPublicKey,
 }
 
 impl CertificateApplicant {
     /// Reads an enrolment request, or the renewal of an enrolled hub.
-    fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
+    pub(crate) fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
         let now = clock::now();
         if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;
@@ -106,7 +106,11 @@ fn no_key(hub: &HubId) -> PkiError {
 }
 
 /// Encrypts the certificates and roster chain to the hub. Decrypting them proves that the hub holds the key.
-fn welcome(chain: &RosterChain, applicant: &CertificateApplicant, certificates: [Vec<u8>; 3]) -> Result<WelcomeBundle> {
+pub(crate) fn welcome(
+    chain: &RosterChain,
+    applicant: &CertificateApplicant,
+    certificates: [Vec<u8>; 3],
+) -> Result<WelcomeBundle> {
     let consortium = chain.founding().consortium();
     let CertificateApplicant { hub, encryption_key, .. } = applicant;
     let key = encryption_key_id(encryption_key);

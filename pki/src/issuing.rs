@@ -43,7 +43,9 @@ pub(crate) struct AuthorityArguments {
 }
 
 pub(crate) struct IssuingAuthority {
-    holder: Keyholder,
+    pub(crate) holder: Keyholder,
+    /// The directory of the public files.
+    pub(crate) ceremony: PathBuf,
     root: Certificate,
     certificate: Certificate,
 }
@@ -51,12 +53,16 @@ pub(crate) struct IssuingAuthority {
 impl IssuingAuthority {
     /// Opens the key store and reads the public files of the ceremony.
     pub(crate) fn open(arguments: &AuthorityArguments) -> Result<Self> {
-        let read = |name: &str| -> Result<Certificate> {
-            Ok(parse_pem(&files::read(&arguments.ceremony.join(name), PEM_BYTES_MAX)?)?)
-        };
+        Self::with_holder(Keyholder::open(&arguments.issuing)?, &arguments.ceremony)
+    }
+
+    /// Like [`Self::open`], for a key holder who may have logged in already.
+    pub(crate) fn with_holder(holder: Keyholder, ceremony: &Path) -> Result<Self> {
+        let read =
+            |name: &str| -> Result<Certificate> { Ok(parse_pem(&files::read(&ceremony.join(name), PEM_BYTES_MAX)?)?) };
         let root = read(ROOT_FILE)?;
         let certificate = read(ISSUING_FILE)?;
-        let authority = Self { holder: Keyholder::open(&arguments.issuing)?, root, certificate };
+        let authority = Self { holder, ceremony: ceremony.to_owned(), root, certificate };
         if *authority.key()?.public() != public_key(&authority.certificate)? {
             return Err(PkiError::WrongAuthority("issuing CA"));
         }

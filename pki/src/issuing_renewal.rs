@@ -111,7 +111,7 @@ fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
     let lines = vec![
         format!("The root certifies the issuing CA's key {digest}."),
         format!("  written to {}", arguments.out.display()),
-        "Next: the issuing CA replaces issuing.pem with it and restarts `cresset-pki desk`.".to_owned(),
+        "Next: the issuing CA replaces issuing.pem with it.".to_owned(),
     ];
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }

@@ -24,6 +24,7 @@ struct KeyholderConfig {
 
 /// A key store with its directory. The store is opened when a key is first needed, so that nobody types a PIN for a command that a
 /// cheaper check refuses.
+#[derive(Clone)]
 pub(crate) struct Keyholder {
     pub(crate) directory: PathBuf,
     role: Option<String>,

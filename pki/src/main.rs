@@ -34,6 +34,7 @@ mod policy;
 mod report;
 mod request;
 mod review;
+mod revocations;
 mod roster;
 mod suspend;
 mod token;

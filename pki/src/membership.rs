@@ -66,6 +66,7 @@ pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
     Ok(read_consortium_id(&String::from_utf8_lossy(&bytes))?)
 }
 
-fn read(path: &Path) -> Result<RosterFile> {
+/// Reads a roster file without verifying it.
+pub(crate) fn read(path: &Path) -> Result<RosterFile> {
     Ok(RosterFile::from_bytes(&files::read_as(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster])?)?)
 }

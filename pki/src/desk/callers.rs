@@ -17,9 +17,9 @@ use tokio::time::Sleep;
 /// Connections at once; others wait.
 const CONNECTIONS_MAX: usize = 512;
 /// Maximum connections per IP address; further ones are closed.
-const PER_SOURCE_MAX: usize = 16;
-/// Maximum lifetime of a connection. Hubs time out by then anyway.
-const LIFE: Duration = Duration::from_secs(30);
+pub(super) const PER_SOURCE_MAX: usize = 16;
+/// Maximum lifetime of a connection: long enough for a welcome bundle with years of rosters.
+const LIFE: Duration = Duration::from_secs(120);
 
 pub(super) struct ConnectionLimitListener {
     listener: TcpListener,

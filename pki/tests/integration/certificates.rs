@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_token::KeyStore;
@@ -118,6 +119,10 @@ impl IssuingServiceProcess {
         (status, answer[end + 4..].to_vec())
     }
 
+    fn status(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.ask("GET", "/v1/status", b"").1).unwrap()
+    }
+
     fn certificates(&self, request: &RenewalRequest) -> (u16, Vec<u8>) {
         self.ask("POST", "/v1/certificate", &request.to_bytes())
     }
@@ -168,16 +173,53 @@ fn the_desk_serves_active_hubs_only() {
     assert_eq!(desk.certificates(&renewal(&hubs[0], UnixSeconds(now().0 - 15 * crate::support::DAY))).0, 403);
     assert_eq!(desk.ask("POST", "/v1/certificate", b"none").0, 403);
     assert_eq!(desk.ask("POST", "/v1/certificate", &vec![0; 1 << 20]).0, 400);
-    assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 404);
+    assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 200);
 
     // The issuing service does not renew a revoked certificate.
     consortium.on_chain(&format!("crl {AUTHORITY} --revoke AT"), 0);
     assert_eq!(desk.certificates(&request).0, 403);
     assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 200);
+    // Losing the published list lifts no revocation.
+    fs::remove_file(consortium.path("public/issuing.crl")).unwrap();
+    assert_eq!(desk.certificates(&request).0, 403);
+    assert_eq!(desk.ask("POST", "/v1/welcome", &request.to_bytes()).0, 403);
+    assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 200);
+    assert_eq!(consortium.run("inspect public/issuing.crl", 0).matches("revoked").count(), 1);
     // The hub is removed while the service is running.
     assert_eq!(desk.certificates(&renewal(&hubs[2], now())).0, 200);
     consortium.next("--remove LU --officer officer-1/config.toml");
     assert_eq!(desk.certificates(&renewal(&hubs[2], now())).0, 403);
+}
+
+#[test]
+fn the_desk_keeps_signed_rosters_and_shows_them_to_members_only() {
+    let (consortium, hubs) = enrolled();
+    let path = consortium.path("public/roster.cbor");
+    let stale = fs::read(&path).unwrap();
+    consortium.next("--remove LU --officer officer-1/config.toml");
+    let mut newest = RosterFile::from_bytes(&fs::read(&path).unwrap()).unwrap();
+    newest.rosters.drain(..2);
+    fs::write(&path, stale).unwrap();
+    let desk = IssuingServiceProcess::open(&consortium);
+
+    let mut without_quorum = newest.clone();
+    without_quorum.rosters[0].signatures.truncate(1);
+    assert_eq!(desk.ask("POST", "/v1/rosters", &without_quorum.to_bytes()).0, 403);
+    assert_eq!(desk.status()["roster_version"], 1);
+    assert_eq!(desk.ask("POST", "/v1/rosters", &newest.to_bytes()).0, 200);
+
+    drop(desk);
+    let desk = IssuingServiceProcess::open(&consortium);
+    assert_eq!(desk.status()["roster_version"], 2);
+    assert_eq!(desk.ask("POST", "/v1/rosters/2", &renewal(&hubs[0], now()).to_bytes()), (200, newest.to_bytes()));
+    for route in ["/v1/rosters/2", "/v1/certificate", "/v1/welcome"] {
+        assert_eq!(desk.ask("POST", route, &renewal(&hubs[2], now()).to_bytes()).0, 403, "{route}");
+        assert_eq!(desk.ask("POST", route, b"").0, 403, "{route}");
+    }
+
+    assert!(desk.status()["problem"].is_null());
+    fs::write(consortium.path("public/issuing.crl"), "damaged").unwrap();
+    assert!(desk.status()["problem"].as_str().unwrap().contains("issuing.crl"));
 }
 
 /// After renewing the issuing CA's certificate and replacing its key, old and new hub certificates still chain to the root.

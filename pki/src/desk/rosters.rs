@@ -1,0 +1,82 @@
+//! The issuing service's roster chain. Files and hubs can only extend it, so a stale copy never brings a removed hub back.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use cresset_crypto::Verifier;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::roster::SignedRoster;
+
+use crate::error::Result;
+use crate::{clock, files, membership};
+
+/// Modification time and size, to detect changes to a file. `None` if the file is missing.
+type FileState = Option<(SystemTime, u64)>;
+
+pub(super) struct RosterStore {
+    /// The issuing CA's own copy, which its other commands use too.
+    saved: PathBuf,
+    /// The file of `--roster`.
+    offered: PathBuf,
+    cache: Mutex<CachedChain>,
+}
+
+/// Cached because verifying the chain is expensive and anybody can send requests.
+struct CachedChain {
+    chain: Arc<RosterChain>,
+    files: [FileState; 2],
+}
+
+impl RosterStore {
+    /// Verifies the chain from the consortium id. One of the two files must exist.
+    pub(super) fn open(consortium: &ConsortiumId, saved: PathBuf, offered: PathBuf) -> Result<Self> {
+        let chain = Arc::new(membership::verify(if saved.exists() { &saved } else { &offered }, consortium)?);
+        let files = [file_state(&saved), None];
+        Ok(Self { saved, offered, cache: Mutex::new(CachedChain { chain, files }) })
+    }
+
+    /// The newest chain.
+    pub(super) fn chain(&self) -> Arc<RosterChain> {
+        self.refreshed().chain.clone()
+    }
+
+    /// Verifies and adds rosters, up to the first that is invalid.
+    pub(super) fn accept(&self, rosters: &[SignedRoster]) -> Result<()> {
+        self.extend(&mut self.refreshed().chain, rosters)
+    }
+
+    fn refreshed(&self) -> MutexGuard<'_, CachedChain> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let CachedChain { chain, files } = &mut *cache;
+        for (path, known) in [&self.saved, &self.offered].into_iter().zip(files) {
+            let state = file_state(path);
+            if std::mem::replace(known, state) == state || state.is_none() {
+                continue;
+            }
+            if let Err(error) = membership::read(path).and_then(|file| self.extend(chain, &file.rosters)) {
+                tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
+            }
+        }
+        cache
+    }
+
+    fn extend(&self, chain: &mut Arc<RosterChain>, rosters: &[SignedRoster]) -> Result<()> {
+        let mut next = RosterChain::clone(chain);
+        let outcome = rosters.iter().try_for_each(|roster| next.accept(roster, clock::now(), &Verifier).map(drop));
+        if next.iter().map(Arc::as_ptr).ne(chain.iter().map(Arc::as_ptr)) {
+            tracing::info!(version = next.current().version().0, "roster accepted");
+            // A removal must apply even if the disk is full.
+            *chain = Arc::new(next);
+            files::write(&self.saved, &chain.to_file().to_bytes())?;
+        }
+        Ok(outcome?)
+    }
+}
+
+fn file_state(path: &Path) -> FileState {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.modified().ok()?, metadata.len()))
+}

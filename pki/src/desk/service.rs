@@ -1,0 +1,151 @@
+//! What the issuing service does for each request. Every method blocks.
+
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+use cresset_crypto::Verifier;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{RosterVersion, UnixSeconds};
+use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::snapshot::RosterValidity;
+use cresset_protocol::membership::welcome::CertificateDer;
+use cresset_protocol::membership::{RosterChain, RosterFile};
+use data_encoding::HEXLOWER;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use x509_cert::Certificate;
+use x509_cert::der::Encode;
+
+use super::rosters::RosterStore;
+use crate::certificate::{CertificateError, check_issued, not_after, public_key};
+use crate::clock::{self, DAY};
+use crate::crl;
+use crate::error::{PkiError, Result};
+use crate::issue::{self, CertificateApplicant};
+use crate::issuing::IssuingAuthority;
+use crate::keyholder::Keyholder;
+
+/// Minimum interval between new certificates for a key. Repeated requests get the same certificate.
+const REISSUE_SECONDS: u64 = DAY;
+
+pub(super) struct IssuingService {
+    holder: Keyholder,
+    ceremony: PathBuf,
+    rosters: RosterStore,
+    /// Held while a certificate is issued, which writes the register and the record of the newest roster.
+    issuing: Mutex<()>,
+}
+
+impl IssuingService {
+    /// Logs in to the token, and fails if it does not match the CA's certificate.
+    pub(super) fn open(holder: Keyholder, ceremony: PathBuf, rosters: RosterStore) -> Result<Self> {
+        holder.store()?;
+        let service = Self { holder, ceremony, rosters, issuing: Mutex::default() };
+        if let Some(warning) = service.authority()?.warning(clock::now()) {
+            tracing::warn!("{warning}");
+        }
+        Ok(service)
+    }
+
+    /// The newest roster, the issuing CA's certificate, and what prevents issuing, as JSON.
+    pub(super) fn status(&self) -> Vec<u8> {
+        let chain = self.rosters.chain();
+        let authority = self.authority().inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA")).ok();
+        let certificate = authority.as_ref().and_then(|authority| authority.certificate().to_der().ok());
+        let digests: Vec<_> = chain.newest().iter().map(|roster| roster.digest().to_string()).collect();
+        let status = json!({
+            "consortium": chain.founding().consortium().to_string(),
+            "roster_version": chain.current().version().0,
+            "roster_digests": digests,
+            "issuing_certificate": certificate.map(|der| HEXLOWER.encode(&Sha256::digest(der))),
+            "problem": problem(&chain, authority.as_ref(), clock::now()),
+        });
+        status.to_string().into_bytes()
+    }
+
+    /// Adds rosters from anybody; the officers' signatures authenticate them.
+    pub(super) fn accept_rosters(&self, file: &[u8]) -> Result<()> {
+        self.rosters.accept(&RosterFile::from_bytes(file)?.rosters)
+    }
+
+    /// The rosters of one version (several after a conflict), for a member.
+    pub(super) fn rosters(&self, version: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
+        let chain = self.rosters.chain();
+        RenewalRequest::from_bytes(request)?.authenticate(&chain.effective(), clock::now(), &Verifier)?;
+        chain.version(version).ok_or(PkiError::NoVersion(version))?;
+        let rosters = chain.iter().filter(|roster| roster.version() == version);
+        Ok(RosterFile { rosters: rosters.map(|roster| roster.signed().clone()).collect() }.to_bytes())
+    }
+
+    /// The encoded certificate chain for a renewal request, leaf first.
+    pub(super) fn certificates(&self, request: &[u8]) -> Result<Vec<u8>> {
+        let (_, certificates) = self.certify(&self.rosters.chain(), request)?;
+        Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
+    }
+
+    /// The certificates and the roster chain, encrypted to the requesting hub.
+    pub(super) fn welcome(&self, request: &[u8]) -> Result<Vec<u8>> {
+        let chain = self.rosters.chain();
+        let (applicant, certificates) = self.certify(&chain, request)?;
+        Ok(issue::welcome(&chain, &applicant, certificates)?.to_bytes())
+    }
+
+    /// The revocation list in DER, re-issued first if it is due.
+    pub(super) fn revocation_list(&self) -> Result<Vec<u8>> {
+        let list = crl::current(&self.authority()?, &self.rosters.chain(), clock::now())?;
+        Ok(list.to_der().map_err(CertificateError::from)?)
+    }
+
+    fn certify(&self, chain: &RosterChain, request: &[u8]) -> Result<(CertificateApplicant, [Vec<u8>; 3])> {
+        // An enrolment request is refused here: it is not signed by the authentication key that the roster lists now.
+        RenewalRequest::from_bytes(request)?;
+        let roster = chain.settled()?;
+        let applicant = CertificateApplicant::read(request, &roster)?;
+        let hub = &applicant.hub;
+        let key = &applicant.tls_key;
+        if !roster.is_active(hub) {
+            return Err(PkiError::NotListed(hub.to_string()));
+        }
+        let _issuing = self.issuing.lock().unwrap_or_else(PoisonError::into_inner);
+        let authority = self.authority()?;
+        crl::check_not_revoked(&authority, hub, key)?;
+        let is_reusable = |certificate: &&Certificate| {
+            is_recent(certificate)
+                && public_key(certificate).is_ok_and(|certified| certified == *key)
+                && check_issued(certificate, authority.certificate(), clock::now()).is_ok()
+        };
+        let issued = authority.issued(hub)?;
+        let certificates = match issued.iter().filter(is_reusable).max_by_key(|certificate| not_after(certificate)) {
+            Some(recent) => authority.with_issuers(recent)?,
+            None => authority.certify(chain, hub, key)?,
+        };
+        tracing::info!(%hub, domain = roster.hub(hub).map(|entry| entry.domain.as_str()), "certificate sent");
+        Ok((applicant, certificates))
+    }
+
+    /// Reads the CA's certificates for each request, so that new ones need no restart.
+    fn authority(&self) -> Result<IssuingAuthority> {
+        IssuingAuthority::with_holder(self.holder.clone(), &self.ceremony)
+    }
+}
+
+/// Why no hub would get a certificate. Anybody can read this, so details stay in the log.
+fn problem(chain: &RosterChain, authority: Option<&IssuingAuthority>, now: UnixSeconds) -> Option<&'static str> {
+    let Some(authority) = authority else { return Some("its token or CA certificate is unusable") };
+    if chain.is_disputed() {
+        Some("two rosters conflict, and the officers must resolve that")
+    } else if chain.current().validity(now) == RosterValidity::Expired {
+        Some("the roster has expired, and the officers must renew it")
+    } else if not_after(authority.certificate()) < now {
+        Some("the issuing CA's certificate has expired, and the root must renew it")
+    } else if crl::newest(authority).is_err() {
+        Some("its file issuing.crl is damaged or signed by another key")
+    } else {
+        None
+    }
+}
+
+fn is_recent(certificate: &Certificate) -> bool {
+    let issued = certificate.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
+    clock::now().0.saturating_sub(issued) < REISSUE_SECONDS
+}
