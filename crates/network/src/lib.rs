@@ -29,6 +29,7 @@ mod gossip;
 mod handle;
 mod messages;
 mod peers;
+mod proposals;
 pub mod proxy;
 mod rate_limit;
 pub mod resolve;
@@ -62,6 +63,7 @@ pub use messages::{
     Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
 pub use peers::{DialAttempt, Peer};
+pub use proposals::ProposalHandler;
 pub use routing::Routing;
 pub use serve::{EnvelopeBytes, Serve};
 

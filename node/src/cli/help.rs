@@ -17,6 +17,7 @@ const EXAMPLES: &[&[&str]] = &[
     cresset_report::commands::EXAMPLES,
     cresset_matching::commands::EXAMPLES,
     cresset_notify::commands::EXAMPLES,
+    cresset_proposals::commands::EXAMPLES,
     cresset_misp::commands::EXAMPLES,
     cresset_transfer::commands::EXAMPLES,
     cresset_taxii::commands::EXAMPLES,
@@ -35,7 +36,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Monitor", &["console", "status", "peers", "doctor", "notify"]),
     ("Respond to an incident", &["alert", "release", "peer", "impact", "concerns", "contacts"]),
     ("Back up and recover", &["backup", "restore", "recover", "gate", "next-generation"]),
-    ("Membership", &["renew", "roster", "crl", "leave"]),
+    ("Membership", &["renew", "proposals", "roster", "crl", "leave"]),
     ("Audit", &["export", "evidence", "orders"]),
 ];
 

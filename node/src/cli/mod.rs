@@ -228,6 +228,8 @@ pub(crate) enum Command {
     NextGeneration(recovery::commands::NextGenerationArguments),
     /// Request new keys and a new certificate.
     Renew(renewal::commands::RenewArguments),
+    /// Show which requests and roster proposals wait for which officers.
+    Proposals,
     /// Rebuild a lost data directory from the other hubs.
     Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
@@ -317,6 +319,7 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Evidence(arguments) => log::evidence::run(&client(config)?, arguments, output),
         Command::Gate(GateCommand::Open(arguments)) => recovery::commands::open(&client(config)?, arguments, output),
         Command::NextGeneration(arguments) => recovery::commands::next(&client(config)?, arguments, output),
+        Command::Proposals => cresset_proposals::commands::run(&client(config)?, output),
         Command::Renew(arguments) => renewal::commands::run(&client(config)?, arguments, output),
         Command::Recover(arguments) => return recover::run(&as_owner(config)?, arguments, output),
         Command::Backup(arguments) => return backup::backup(&Config::load(config)?, arguments, output),

@@ -27,6 +27,7 @@ use cresset_mcp::McpGateway;
 use cresset_misp::MispGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_notify::Notifier;
+use cresset_proposals::ProposalService;
 use cresset_provenance::StoreError;
 use cresset_report::ReportService;
 use cresset_siem::SiemGateway;
@@ -120,6 +121,7 @@ impl Features {
             feeds,
             Arc::new(ConcernService::new(&context)),
             Arc::new(AnalysisGateway::new(&context)),
+            Arc::new(ProposalService::new(services)),
             Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),
             notifier,
             node.attachments.clone(),
@@ -146,6 +148,7 @@ impl Features {
             ConcernService::describe(),
             AnalysisGateway::describe(),
             AttachmentRoutes::describe(),
+            ProposalService::describe(),
         ])
     }
 }

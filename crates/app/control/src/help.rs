@@ -94,6 +94,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset contacts copy --to coordinator -o contacts.enc",
     "cresset gate open --reason \"clean shutdown, fence disk replaced\"",
     "cresset next-generation --reason forked -o next.request",
+    "cresset renew --keys log,encryption,tls,authentication --recovery-out recovery.supplement",
     "cresset renew --recovery-out recovery.supplement -o renewal.request",
     "cresset roster import roster.cbor",
     "cresset roster consent next.body --digest HEX -o hub-at.consent",

@@ -103,6 +103,8 @@ datasets! {
         RowsReported("the value is the recipient of a queued message, and is deleted after delivery"),
         RolledBack("notifications sent after the backup may be sent a second time"),
         Shared;
+    Proposals = "the officers' open proposals" at "proposals/":
+        RowsReported("the value is in a signed request, decision or roster proposal that every hub carries"), Rebuilt, Shared;
     SiemLedgers = "the state of SIEM streams" at "siem/":
         Absent("holds only UUIDs, counts, positions and the configured account"), Rebuilt, Shared;
     Submissions = "contributions that wait for an operator" at "submissions":

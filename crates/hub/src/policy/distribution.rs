@@ -48,6 +48,11 @@ pub fn serve(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, R
     bundle.filter(is_public).map(|bundle| bundle.to_bytes()).ok_or(RequestRejection::NotFound)
 }
 
+/// Whether this hub has the bundle.
+pub fn is_stored(policy: &PolicyService, digest: &PolicyDigest) -> Result<bool, StoreError> {
+    Ok(history::stored(&policy.store, digest)?.is_some())
+}
+
 /// Stores the officers' bundle, which may arrive before the roster that names it.
 pub fn import(policy: &PolicyService, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
     if bundle.layer != Layer::Consortium {

@@ -30,7 +30,7 @@ use crate::membership::{Membership, MembershipSnapshot};
 
 pub use crate::policy::error::PolicyError;
 pub use change::{run, settle, share};
-pub use distribution::{ImportError, import, serve};
+pub use distribution::{ImportError, import, is_stored, serve};
 pub use history::stored;
 pub(crate) use outdated::on_log_recovered;
 pub use outdated::take_back;

@@ -14,6 +14,7 @@ pub mod group;
 pub mod officer_offer;
 pub mod packet;
 mod proof;
+pub mod proposals;
 pub mod proven_leaf;
 pub mod renewal;
 pub mod rescue;

@@ -11,7 +11,8 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
-    ("crates/provenance", &["protocol", "crypto", "token"]),
+    ("crates/pinning", &[]),
+    ("crates/provenance", &["pinning", "protocol", "crypto", "token"]),
     ("crates/policy", &["protocol"]),
     ("crates/interop", &["protocol"]),
     ("crates/cli", &["protocol"]),
@@ -20,7 +21,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation"]),
     ("crates/federation", &["protocol", "crypto"]),
-    ("pki", &["protocol", "federation", "crypto", "token", "policy", "cli"]),
+    ("pki", &["pinning", "protocol", "federation", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "federation", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
     ("testnet", &["protocol", "federation", "crypto", "token", "policy", "interop", "provenance", "audit", "sim"]),

@@ -14,6 +14,8 @@ use cresset_ui::{FormFields, PageError};
 pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static str> {
     if account.publishes {
         Some("An account that can publish can also approve releases, so it is managed only on the command line.")
+    } else if account.officer {
+        Some("An officer's account is managed only on the command line.")
     } else if account.kind == ClientKind::Auditor {
         Some("An auditor reads the access log, which you cannot, so only the command line manages the account.")
     } else if account.cleared && !operator.cleared {
@@ -32,7 +34,7 @@ pub(super) fn may_give_key(operator: &Account, account: &Account) -> bool {
 
 /// A compromised account must be disabled quickly, so an operator may disable any account except their own and auditors'.
 pub(super) fn may_disable(operator: &Account, account: &Account) -> bool {
-    account.id != operator.id && account.kind != ClientKind::Auditor
+    account.id != operator.id && (account.officer || account.kind != ClientKind::Auditor)
 }
 
 /// The permissions that the operator may grant to this kind of account, as `(form value, label)`.

@@ -7,6 +7,8 @@ use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_hub::text::time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
+use data_encoding::HEXLOWER;
+use serde::de::IgnoredAny;
 
 use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
@@ -22,7 +24,7 @@ pub enum CrlCommand {
 #[derive(Debug, Args)]
 pub struct RenewArguments {
     /// Keep all keys and request only a new certificate.
-    #[arg(long, conflicts_with_all = ["at_once", "keys"])]
+    #[arg(long, conflicts_with_all = ["at_once", "keys"], requires = "out")]
     pub(crate) certificate_only: bool,
     /// Which keys to change.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [KeyKind::Log, KeyKind::Encryption])]
@@ -33,9 +35,9 @@ pub struct RenewArguments {
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_out: Option<PathBuf>,
-    /// Where to write the request.
+    /// Write the request to a file. Without this, the hubs carry it to the officers.
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) out: PathBuf,
+    pub(crate) out: Option<PathBuf>,
 }
 
 pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -> CommandResult {
@@ -49,7 +51,12 @@ pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
         files::write_hex(path, supplement)?;
     }
-    files::write_hex(&arguments.out, &answer.request)?;
+    if let Some(path) = &arguments.out {
+        files::write_hex(path, &answer.request)?;
+    } else {
+        let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
+        client.upload::<IgnoredAny>("/v1/proposals/renewal", QueryStringBuilder::default(), request)?;
+    }
     output.finish(&answer, |answer| text(answer, &order, arguments))
 }
 
@@ -72,7 +79,8 @@ pub fn import_list(client: &ControlClient, file: &Path, output: Output) -> Comma
 
 fn text(answer: &KeyRenewalResponse, order: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
     let mut table = Table::new(0);
-    table.row(["request", &arguments.out.display().to_string()]);
+    let file = arguments.out.as_ref().map(|path| path.display().to_string());
+    table.row(["request", file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset proposals`")]);
     table.row(["digest", &answer.digest]);
     table.row(["log keys", if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" }]);
     let periods = match answer.encryption_periods.as_slice() {
@@ -96,14 +104,20 @@ fn text(answer: &KeyRenewalResponse, order: &KeyRenewalRequest, arguments: &Rene
             "new ML-DSA keys are on this disk only: run `cresset backup` now, or repeat this with --recovery-out",
         ]);
     }
-    let list = match has_keys || !answer.encryption_periods.is_empty() {
-        true => {
-            "  2. They list the keys (`cresset-pki roster next --renewal FILE`) and issue a certificate (`cresset-pki issue`)."
-        }
-        false => "  2. They issue a certificate (`cresset-pki issue --request FILE`).",
+    let finish = "Run `cresset enrol finish` with what they send back; the running hub loads it.";
+    let steps = match (file.is_some(), has_keys || !answer.encryption_periods.is_empty()) {
+        (false, _) => [
+            "Tell the officers the digest over a second channel.",
+            "They run `cresset-pki continue`. If they have not connected to a hub, repeat this command with --out FILE.",
+            "This hub changes its keys when the roster lists them. A new TLS key also waits for its certificate.",
+        ],
+        (true, true) => [
+            "Send the request to the officers, and tell them the digest over a second channel.",
+            "They list the keys, and the issuing CA issues a certificate (`cresset-pki continue FILE`).",
+            finish,
+        ],
+        (true, false) => ["Send the request to the issuing CA.", "They run `cresset-pki continue FILE`.", finish],
     };
-    format!(
-        "{}\nNext:\n  1. Send the request to the officers, and tell them the digest over a second channel.\n{list}\n  3. `cresset enrol finish` with what they send back; the running hub loads it.\n",
-        table.render()
-    )
+    let [first, second, third] = steps;
+    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n", table.render())
 }

@@ -77,6 +77,9 @@ pub struct Account {
     /// Restricts the account to the routes for AI assistants, because only those limit what may be sent to a model.
     #[cbor(n(17), skip_if = "Not::not")]
     pub assistant: bool,
+    /// Restricts the account to the officers' route. Its client kind is that of an auditor, to which policy gives no content.
+    #[cbor(n(18), skip_if = "Not::not")]
+    pub officer: bool,
     /// The constituent organisation's assets, if any. Stored once for all of its accounts.
     #[cbor(skip)]
     pub assets: Option<Arc<Assets>>,
@@ -172,6 +175,7 @@ impl Account {
             alerts: None,
             email: None,
             assistant: false,
+            officer: false,
             assets: None,
         }
     }
@@ -211,6 +215,7 @@ impl Account {
             alerts: _,
             email: _,
             assistant,
+            officer,
             // The same for all accounts of one organisation and kind.
             assets: _,
         } = self;
@@ -222,6 +227,7 @@ impl Account {
             && *contributes <= other.may_write()
             && *administers <= other.administers
             && *assistant >= other.assistant
+            && *officer == other.officer
             && self.handles_alerts() <= other.handles_alerts()
             && groups.is_subset(&other.groups)
     }

@@ -23,6 +23,8 @@ use crate::hub_info::HubInfo;
 
 pub(super) const DAY_S: u64 = 86_400;
 const KEY_DAYS_MAX: u64 = 730;
+/// An officer may need the key only once a year, and it can neither sign nor read content.
+const OFFICER_KEY_DAYS_MAX: u64 = 5_500;
 /// How long old keys stay valid after a rotation, so that nobody is locked out while the new one is deployed.
 const OVERLAP_S: u64 = 14 * DAY_S;
 
@@ -65,9 +67,14 @@ impl AccountAdmin {
                         "only constituents can have an administrator: operators manage the accounts of the hub's own organisation",
                     ));
                 }
-                if kind == AccountKind::Auditor
-                    && (publishes || contributes || cleared || need_to_know || !groups.is_empty())
-                {
+                let has_rights = publishes || contributes || cleared || need_to_know || !groups.is_empty();
+                let officer = kind == AccountKind::Officer;
+                if officer && (has_rights || read_only) {
+                    return Err(AccountError::invalid(
+                        "an officer only fetches and posts proposals: give the account no other rights, and no read-only key",
+                    ));
+                }
+                if kind == AccountKind::Auditor && has_rights {
                     return Err(AccountError::invalid(
                         "an auditor reads the access log and no content: give the account no other rights",
                     ));
@@ -84,7 +91,7 @@ impl AccountAdmin {
                 if alerts {
                     check_alert_role(client_kind(kind))?;
                 }
-                let (key, entry) = new_key(now, days, scope(read_only))?;
+                let (key, entry) = key_until(now, end_within(now, days, key_days_max(officer))?, scope(read_only))?;
                 let organisation = organisation_of(organisation, kind, &accounts.snapshot())?;
                 let account = Account {
                     cleared,
@@ -98,12 +105,14 @@ impl AccountAdmin {
                     alerts: alerts.then_some(true),
                     subject,
                     assistant,
+                    officer,
                     ..Account::new(AccountId::generate()?, &name, organisation, client_kind(kind), now)
                 };
                 ("added", accounts.add(account)?, Some(key))
             }
             AccountRequest::Key { account, days, at_once, read_only } => {
-                let (key, entry) = new_key(now, days, scope(read_only))?;
+                let officer = accounts.snapshot().get(&account_id(&account)?).is_some_and(|account| account.officer);
+                let (key, entry) = key_until(now, end_within(now, days, key_days_max(officer))?, scope(read_only))?;
                 let change = |account: &mut Account| replace_keys(account, entry, now, at_once);
                 ("given a new key", accounts.change(&account_id(&account)?, change)?, Some(key))
             }
@@ -166,15 +175,26 @@ pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeco
 }
 
 pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
-    let expires = key_end(now, days)?;
+    key_until(now, key_end(now, days)?, scope)
+}
+
+fn key_until(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
     let key = ApiKey::generate()?;
     let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
     Ok((key, entry))
 }
 
 pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds> {
-    if !(1..=KEY_DAYS_MAX).contains(&days) {
-        return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {KEY_DAYS_MAX} days")));
+    end_within(now, days, KEY_DAYS_MAX)
+}
+
+const fn key_days_max(is_officer: bool) -> u64 {
+    if is_officer { OFFICER_KEY_DAYS_MAX } else { KEY_DAYS_MAX }
+}
+
+fn end_within(now: UnixSeconds, days: u64, days_max: u64) -> Result<UnixSeconds> {
+    if !(1..=days_max).contains(&days) {
+        return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {days_max} days")));
     }
     Ok(UnixSeconds(now.0.saturating_add(days * DAY_S)))
 }
@@ -207,7 +227,7 @@ pub(super) fn account_id(text: &str) -> Result<AccountId> {
 fn organisation_of(request: AccountOrganisation, kind: AccountKind, known: &AccountIndex) -> Result<Organisation> {
     let is_served = |kind: AccountKind| kind == AccountKind::Constituent;
     let is_colleague = |account: &&Arc<Account>| {
-        account.organisation.name == request.name && is_served(account_kind(account.kind)) == is_served(kind)
+        account.organisation.name == request.name && is_served(account_kind(account)) == is_served(kind)
     };
     let uuid = match &request.uuid {
         Some(text) => organisation_uuid(text)?,
@@ -232,15 +252,16 @@ fn client_kind(kind: AccountKind) -> ClientKind {
         AccountKind::Organisation => ClientKind::Organisation,
         AccountKind::Person => ClientKind::Person,
         AccountKind::Constituent => ClientKind::Constituent,
-        AccountKind::Auditor => ClientKind::Auditor,
+        AccountKind::Auditor | AccountKind::Officer => ClientKind::Auditor,
     }
 }
 
-pub(super) fn account_kind(kind: ClientKind) -> AccountKind {
-    match kind {
+pub(super) fn account_kind(account: &Account) -> AccountKind {
+    match account.kind {
         ClientKind::Organisation => AccountKind::Organisation,
         ClientKind::Person => AccountKind::Person,
         ClientKind::Constituent | ClientKind::Anyone => AccountKind::Constituent,
+        ClientKind::Auditor if account.officer => AccountKind::Officer,
         ClientKind::Auditor => AccountKind::Auditor,
     }
 }
@@ -251,7 +272,7 @@ pub(super) fn summary(account: &Account, snapshot: &MembershipSnapshot) -> Accou
     AccountSummary {
         id: account.id.to_string(),
         name: account.name.clone(),
-        kind: account_kind(account.kind),
+        kind: account_kind(account),
         organisation: AccountOrganisation {
             name: organisation.name.clone(),
             uuid: Some(organisation.uuid.hyphenated()),

@@ -49,7 +49,7 @@ impl AccountAdmin {
         let deadline = query.expiring_days.map(|days| self.hub.now().0.saturating_add(days.saturating_mul(DAY_S)));
         let is_match = |account: &&Arc<Account>| {
             let ends_by = |time: u64| account.is_enabled() && account.keys.iter().all(|key| key.expires.0 <= time);
-            query.kind.is_none_or(|kind| account_kind(account.kind) == kind)
+            query.kind.is_none_or(|kind| account_kind(account) == kind)
                 && deadline.is_none_or(ends_by)
                 && search.as_ref().is_none_or(|(text, value)| has(account, text, value))
         };

@@ -18,6 +18,8 @@ pub enum AccountKind {
     Constituent,
     /// A person who may read the access log, but no content.
     Auditor,
+    /// An officer of the consortium, who may only fetch and post proposals with `cresset-pki`.
+    Officer,
 }
 
 /// A role that an operator grants and revokes.

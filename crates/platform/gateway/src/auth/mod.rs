@@ -104,6 +104,18 @@ impl Authenticator {
             Some(route) if account.assistant && !self.scopes.allows_assistant(&info.method, route) => {
                 Err(HttpError::forbidden("This is an assistant's account: it may only post to /mcp."))
             }
+            Some(route) if self.scopes.is_for_officers(&info.method, route) => {
+                if account.officer && scope == KeyScope::Full {
+                    Ok((account, scope))
+                } else {
+                    Err(HttpError::forbidden(
+                        "This route needs an account of the kind `officer`, and a key that is not read-only.",
+                    ))
+                }
+            }
+            Some(_) if account.officer => {
+                Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."))
+            }
             Some(route) if !self.scopes.allows(&info.method, route, account.kind, scope) => Err(HttpError::forbidden(
                 "This account or key may not do that. Ask whoever created the key for one with more permissions.",
             )),

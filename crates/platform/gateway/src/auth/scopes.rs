@@ -1,4 +1,4 @@
-//! Which routes are open to read-only keys, auditors and assistants.
+//! Which routes are open to read-only keys, auditors, assistants and officers.
 
 use std::collections::HashSet;
 
@@ -13,20 +13,24 @@ use crate::openapi;
 const AUDITOR_TAGS: [&str; 3] = ["Server", "Accounts", "Records"];
 /// The OpenAPI tag of the routes for AI assistants.
 const ASSISTANT_TAG: &str = "Assistants";
+/// The OpenAPI tag of the routes for officers of the consortium.
+const OFFICER_TAG: &str = "Officers";
 
 /// Route permissions, derived from the OpenAPI description so that restricted callers are denied by default. Read-only keys may
 /// call `GET` routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`, and
-/// assistants those tagged `Assistants`.
+/// assistants those tagged `Assistants`. Officers may call those tagged `Officers`, which nobody else may.
+#[derive(Default)]
 pub struct RouteScopes {
     read_only: HashSet<String>,
     auditors: HashSet<String>,
     assistants: HashSet<String>,
+    officers: HashSet<String>,
 }
 
 impl RouteScopes {
     /// Derives the permissions from an OpenAPI description.
     pub fn of(description: &OpenApi) -> Self {
-        let mut scopes = Self { read_only: HashSet::new(), auditors: HashSet::new(), assistants: HashSet::new() };
+        let mut scopes = Self::default();
         for (path, item) in &description.paths.paths {
             for (method, operation) in openapi::operations(item) {
                 if method == "GET" || openapi::only_reads(operation) {
@@ -35,6 +39,9 @@ impl RouteScopes {
                 let tags = operation.tags.as_deref().unwrap_or_default();
                 if !tags.is_empty() && tags.iter().all(|tag| AUDITOR_TAGS.contains(&tag.as_str())) {
                     scopes.auditors.insert(name(method, path));
+                }
+                if tags == [OFFICER_TAG] {
+                    scopes.officers.insert(name(method, path));
                 }
                 if tags == [ASSISTANT_TAG] {
                     scopes.assistants.insert(name(method, path));
@@ -49,6 +56,11 @@ impl RouteScopes {
         let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
         let is_in = |routes: &HashSet<String>| routes.contains(&name(method, &openapi::described_path(route)));
         (scope == KeyScope::Full || is_in(&self.read_only)) && (kind != ClientKind::Auditor || is_in(&self.auditors))
+    }
+
+    /// Whether a route is reserved for officers' accounts.
+    pub(super) fn is_for_officers(&self, method: &Method, route: &str) -> bool {
+        self.officers.contains(&name(method.as_str(), route))
     }
 
     /// Whether an assistant's account may call a route.

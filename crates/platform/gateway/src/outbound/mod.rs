@@ -232,15 +232,6 @@ fn redacted(url: &str) -> String {
     [scheme, login.map_or("", |_| "..."), shown, query.map_or("", |_| "?...")].concat()
 }
 
-/// Where common systems keep their trusted authorities.
-const SYSTEM_AUTHORITIES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
-
-/// The system's list of certificate authorities, as one PEM file.
-pub fn system_authorities() -> Option<&'static Path> {
-    SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.is_file())
-}
-
 #[cfg(any(test, feature = "test-util"))]
 pub mod fixture;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cresset_provenance::pinning::PinningVerifier;
+use cresset_pinning::{PinningVerifier, system_authorities};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
 
-use super::{EgressSettings, OutboundError, system_authorities};
+use super::{EgressSettings, OutboundError};
 
 impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from

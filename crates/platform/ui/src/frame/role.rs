@@ -15,12 +15,12 @@ pub enum Role {
 }
 
 impl Role {
-    /// `None` for systems and constituents, who cannot sign in.
+    /// `None` for systems, constituents and officers, who cannot sign in.
     pub fn of(account: &Account) -> Option<Self> {
         match account.kind {
             ClientKind::Person if account.publishes => Some(Self::Operator),
             ClientKind::Person => Some(Self::Analyst),
-            ClientKind::Auditor => Some(Self::Auditor),
+            ClientKind::Auditor => (!account.officer).then_some(Self::Auditor),
             ClientKind::Organisation | ClientKind::Constituent | ClientKind::Anyone => None,
         }
     }

@@ -122,8 +122,8 @@ pub struct AccountAddArguments {
     /// PEM client certificate that also authenticates this account.
     #[arg(long, value_name = "FILE")]
     pub(crate) certificate: Option<PathBuf>,
-    /// Days until the key expires.
-    #[arg(long, default_value_t = 365)]
+    /// Days until the key expires. For an officer, the default is 15 years.
+    #[arg(long, default_value_t = 365, default_value_if("kind", "officer", "5479"))]
     pub(crate) days: u64,
 }
 
@@ -279,6 +279,7 @@ fn rights(account: &AccountSummary) -> String {
         (AccountKind::Organisation, ..) if account.assistant => "TLP:AMBER",
         (AccountKind::Person, true, _) => "TLP:RED",
         (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",
+        (AccountKind::Officer, ..) => return "proposals".to_owned(),
         (AccountKind::Auditor, ..) => return "access log".to_owned(),
         (AccountKind::Constituent, _, true) => "TLP:AMBER",
         (AccountKind::Constituent, _, false) => "TLP:GREEN",

@@ -1,0 +1,29 @@
+//! The control routes behind `cresset proposals` and `cresset renew`.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::http::{ApiResult, blocking, read};
+use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
+
+use crate::overview::ProposalOverview;
+use crate::service::ProposalService;
+
+pub(crate) fn routes(service: Arc<ProposalService>) -> Router {
+    Router::new()
+        .route("/v1/proposals", get(overview))
+        .route("/v1/proposals/renewal", post(renewal))
+        .with_state(service)
+}
+
+async fn overview(State(service): State<Arc<ProposalService>>) -> ApiResult<ProposalOverview> {
+    Ok(Json(blocking(move || service.overview()).await?))
+}
+
+async fn renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
+    let request = read(body, ENROLMENT_BYTES_MAX).await?;
+    Ok(Json(blocking(move || service.submit_renewal(request).and_then(|()| service.overview())).await?))
+}

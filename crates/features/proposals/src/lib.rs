@@ -1,0 +1,23 @@
+//! Carries requests, approvals and roster proposals between officers (`protocol-spec/22-proposals.md`).
+//!
+//! The hub only verifies, stores and forwards what others have signed, and imports a roster once a quorum has signed it.
+//!
+//! The crate is internal to Cresset's programs: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod commands;
+mod control;
+mod feature;
+mod https;
+mod overview;
+mod pages;
+mod parts;
+mod peers;
+mod service;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub use service::ProposalService;

@@ -1,0 +1,113 @@
+//! What waits for whom, as the command and the console show it.
+
+use cresset_protocol::limits::ENROLMENT_SECONDS_MAX;
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::approval::ApprovalVerdict;
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize};
+
+use crate::parts::OpenParts;
+use crate::verify::RequestSummary;
+
+const ISOLATED: &str = "this hub is connected to no other, so only officers who use this hub see what waits here";
+const RIVALS: &str =
+    "there are rival proposals, and each officer can sign only one: the officers must agree on it first";
+
+/// `GET /v1/proposals`. Times are POSIX seconds.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ProposalOverview {
+    pub(crate) roster_version: u64,
+    pub(crate) roster_expires: u64,
+    pub(crate) waiting: Vec<WaitingItem>,
+    pub(crate) certificates: Vec<CertificateExpiry>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A request or a proposal.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WaitingItem {
+    pub(crate) what: String,
+    pub(crate) digest: String,
+    pub(crate) state: String,
+    /// The officers who can take the next step.
+    pub(crate) who: Vec<String>,
+    pub(crate) expires: Option<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CertificateExpiry {
+    pub(crate) hub: String,
+    /// `None` if the hub has sent no certificate.
+    pub(crate) expires: Option<u64>,
+}
+
+impl ProposalOverview {
+    pub(crate) fn new(
+        parts: &OpenParts,
+        roster: &VerifiedRoster,
+        import_error: Option<&str>,
+        is_isolated: bool,
+    ) -> Self {
+        let certificates = roster.active_hubs().map(|hub| CertificateExpiry {
+            hub: format!("{} {}", hub.country, hub.domain),
+            expires: parts.certificates.get(&hub.id).map(|slot| slot.value.0),
+        });
+        let mut certificates: Vec<_> = certificates.collect();
+        certificates.sort_by(|a, b| a.hub.cmp(&b.hub));
+        let warnings = [import_error, (parts.proposals.len() > 1).then_some(RIVALS), is_isolated.then_some(ISOLATED)];
+        Self {
+            roster_version: roster.version().0,
+            roster_expires: roster.body().expires.0,
+            waiting: waiting(parts, roster),
+            certificates,
+            warnings: warnings.into_iter().flatten().map(str::to_owned).collect(),
+        }
+    }
+}
+
+fn waiting(parts: &OpenParts, roster: &VerifiedRoster) -> Vec<WaitingItem> {
+    let quorum = roster.body().quorum as usize;
+    let except = |roles: &[String]| -> Vec<String> {
+        let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
+        officers.filter(|role| !roles.contains(role)).collect()
+    };
+    let signatures = parts.proposals.keys().flat_map(|digest| parts.signatures_of(*digest));
+    let free_to_sign = except(&Vec::from_iter(signatures.map(|signature| signature.role.clone())));
+    let mut items = Vec::new();
+    for (digest, slot) in &parts.proposals {
+        let signers: Vec<_> = parts.signatures_of(*digest).map(|signature| signature.role.as_str()).collect();
+        items.push(WaitingItem {
+            what: format!("Roster version {}", slot.value.version),
+            digest: digest.to_string(),
+            state: format!("signed by {} ({} of {quorum})", signers.join(", "), signers.len()),
+            who: if signers.len() < quorum { free_to_sign.clone() } else { Vec::new() },
+            expires: None,
+        });
+    }
+    for (digest, slot) in &parts.requests {
+        let rejected = parts.decided_by(digest, ApprovalVerdict::Reject);
+        let approved = parts.decided_by(digest, ApprovalVerdict::Approve);
+        let (state, who) = if !rejected.is_empty() {
+            (format!("rejected by {}", rejected.join(", ")), Vec::new())
+        } else if approved.len() < quorum {
+            (format!("approved by {} ({} of {quorum})", approved.join(", "), approved.len()), except(&approved))
+        } else {
+            (format!("approved by {}; needs a signed roster", approved.join(", ")), free_to_sign.clone())
+        };
+        items.push(request_item("Admission", &slot.value, state, who));
+    }
+    for slot in parts.renewals.values() {
+        items.push(request_item("New keys", &slot.value, "needs a signed roster".to_owned(), free_to_sign.clone()));
+    }
+    items
+}
+
+fn request_item(title: &str, request: &RequestSummary, state: String, who: Vec<String>) -> WaitingItem {
+    WaitingItem {
+        what: format!("{title} of {}", request.name),
+        digest: HEXLOWER.encode(&request.digest),
+        state,
+        who,
+        expires: Some(request.created.0.saturating_add(ENROLMENT_SECONDS_MAX)),
+    }
+}

@@ -1,0 +1,176 @@
+//! The verified parts that a hub carries. Each signer has a fixed number of slots, and cannot displace another's parts.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::PolicyBundle;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, UnixSeconds};
+use cresset_protocol::limits::STATEMENT_BYTES_MAX;
+use cresset_protocol::membership::approval::{ApprovalBody, ApprovalVerdict};
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::packet::{PacketPart, PartKind};
+use cresset_protocol::membership::proposals::{CARRIED_KINDS, CERTIFICATE_CHAIN, PartDigest};
+use cresset_protocol::membership::roster::{RosterBody, RosterSignature, SignedRoster};
+
+use crate::verify::{PartVerifier, Refusal, RequestSummary};
+
+/// How many decisions of one officer are kept: enough for all Member States to apply at once.
+pub(crate) const DECISIONS_PER_OFFICER_MAX: usize = 32;
+
+/// A part with its verified content.
+pub(crate) struct Slot<T> {
+    pub(crate) value: T,
+    /// A part replaces the one in its slot only if this time is later, so that a replay changes nothing.
+    time: UnixSeconds,
+    digest: PartDigest,
+    part: PacketPart,
+}
+
+#[derive(Default)]
+pub(crate) struct OpenParts {
+    pub(crate) requests: BTreeMap<[u8; 32], Slot<RequestSummary>>,
+    pub(crate) renewals: BTreeMap<HubId, Slot<RequestSummary>>,
+    pub(crate) proposals: BTreeMap<RosterDigest, Slot<RosterBody>>,
+    pub(crate) certificates: BTreeMap<HubId, Slot<UnixSeconds>>,
+    /// By officer, request, and whether it is a rejection.
+    decisions: BTreeMap<(String, [u8; 32], bool), Slot<ApprovalBody>>,
+    /// By officer. Signatures do not expire: the officer's journal refuses any other proposal for this version.
+    signatures: BTreeMap<String, Slot<(RosterDigest, RosterSignature)>>,
+    policies: BTreeMap<PolicyDigest, Slot<()>>,
+}
+
+impl OpenParts {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (PartDigest, &PacketPart)> {
+        entries(&self.requests)
+            .chain(entries(&self.renewals))
+            .chain(entries(&self.proposals))
+            .chain(entries(&self.certificates))
+            .chain(entries(&self.decisions))
+            .chain(entries(&self.signatures))
+            .chain(entries(&self.policies))
+    }
+
+    pub(crate) fn digests(&self) -> BTreeSet<PartDigest> {
+        self.iter().map(|(digest, _)| digest).collect()
+    }
+
+    /// Adds the parts that verify, and returns why others were refused.
+    pub(crate) fn merge(&mut self, offered: &[PacketPart], verifier: &PartVerifier) -> Vec<String> {
+        let known = self.digests();
+        let mut refusals = Vec::new();
+        for kind in CARRIED_KINDS {
+            let limit = capacity(kind, verifier.snapshot.roster.body());
+            let mut new = offered.iter().filter(|part| part.kind == kind && !known.contains(&PartDigest::of(part)));
+            for part in new.by_ref().take(limit) {
+                refusals.extend(self.add(part, verifier).err().map(|refusal| refusal.to_string()));
+            }
+            refusals.extend(new.next().map(|_| format!("more than {limit} new parts of kind {}", kind.0)));
+        }
+        self.prune();
+        refusals
+    }
+
+    fn add(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
+        let bytes = part.bytes.as_slice();
+        match part.kind {
+            PartKind::DECISION => {
+                let body = verifier.decision(bytes)?;
+                let key = (body.role.clone(), body.request, body.verdict == ApprovalVerdict::Reject);
+                put(&mut self.decisions, key, body.issued, body, part);
+            }
+            PartKind::JOIN_REQUEST => {
+                let request = verifier.join_request(bytes)?;
+                put(&mut self.requests, request.digest, request.created, request, part);
+            }
+            PartKind::RENEWAL => {
+                if let Some((hub, request)) = verifier.renewal(bytes)? {
+                    put(&mut self.renewals, hub, request.created, request, part);
+                }
+            }
+            PartKind::PROPOSAL => {
+                let body = verifier.chain.check_unsigned(bytes, verifier.now)?;
+                put(&mut self.proposals, roster_digest(bytes), body.issued, body, part);
+            }
+            PartKind::SIGNATURE => {
+                let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
+                let mut proposals = self.proposals.iter();
+                let signed =
+                    proposals.find(|(digest, slot)| verifier.is_signed(&signature, slot.value.version, digest));
+                let (digest, proposal) =
+                    signed.ok_or("a signature is not by a listed officer over an open proposal")?;
+                put(&mut self.signatures, signature.role.clone(), proposal.time, (*digest, signature), part);
+            }
+            PartKind::POLICY => {
+                put(&mut self.policies, PolicyBundle::from_bytes(bytes)?.digest(), UnixSeconds(0), (), part);
+            }
+            CERTIFICATE_CHAIN => {
+                let (hub, until) = verifier.certificate(bytes)?;
+                put(&mut self.certificates, hub, until, until, part);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Drops each officer's surplus decisions, and every part that no officer's signature covers.
+    fn prune(&mut self) {
+        // A rejection stays without its request: it must block that request if another officer approves it later.
+        self.decisions.retain(|(_, request, is_rejection), _| *is_rejection || self.requests.contains_key(request));
+        let mut newest_first: Vec<_> =
+            self.decisions.iter().map(|(key, slot)| (Reverse(slot.time), key.clone())).collect();
+        newest_first.sort();
+        let mut counts = BTreeMap::<String, usize>::new();
+        for (_, key) in newest_first {
+            let count = counts.entry(key.0.clone()).or_default();
+            *count += 1;
+            if *count > DECISIONS_PER_OFFICER_MAX {
+                self.decisions.remove(&key);
+            }
+        }
+        let approvals = self.decisions.values().filter(|slot| slot.value.verdict == ApprovalVerdict::Approve);
+        let approved: BTreeSet<_> = approvals.map(|slot| slot.value.request).collect();
+        self.requests.retain(|digest, _| approved.contains(digest));
+        self.proposals.retain(|digest, _| self.signatures.values().any(|slot| slot.value.0 == *digest));
+        self.policies.retain(|digest, _| self.proposals.values().any(|slot| slot.value.policy == Some(*digest)));
+    }
+
+    /// The officers who decided on a request in this way.
+    pub(crate) fn decided_by(&self, request: &[u8; 32], verdict: ApprovalVerdict) -> Vec<String> {
+        let decisions = self.decisions.values().map(|slot| &slot.value);
+        let matching = decisions.filter(|body| body.request == *request && body.verdict == verdict);
+        matching.map(|body| body.role.clone()).collect()
+    }
+
+    pub(crate) fn signatures_of(&self, proposal: RosterDigest) -> impl Iterator<Item = &RosterSignature> {
+        self.signatures.values().filter(move |slot| slot.value.0 == proposal).map(|slot| &slot.value.1)
+    }
+
+    /// The proposal that a quorum has signed. There is at most one, because each officer has one slot.
+    pub(crate) fn assemble(&self, quorum: usize) -> Option<SignedRoster> {
+        let (digest, slot) =
+            self.proposals.iter().find(|(digest, _)| self.signatures_of(**digest).count() >= quorum)?;
+        Some(SignedRoster::new(slot.part.bytes.clone(), self.signatures_of(*digest).cloned().collect()))
+    }
+}
+
+/// How many parts of a kind a hub can hold. No more are verified from one message.
+fn capacity(kind: PartKind, roster: &RosterBody) -> usize {
+    match kind {
+        PartKind::DECISION | PartKind::JOIN_REQUEST => roster.officers.len() * DECISIONS_PER_OFFICER_MAX,
+        PartKind::RENEWAL | CERTIFICATE_CHAIN => roster.hubs.len(),
+        // An officer also sends the bundle that is in force.
+        PartKind::POLICY => roster.officers.len() + 1,
+        _ => roster.officers.len(),
+    }
+}
+
+fn put<K: Ord, T>(slots: &mut BTreeMap<K, Slot<T>>, key: K, time: UnixSeconds, value: T, part: &PacketPart) {
+    if slots.get(&key).is_none_or(|held| held.time < time) {
+        slots.insert(key, Slot { value, time, digest: PartDigest::of(part), part: part.clone() });
+    }
+}
+
+fn entries<K, T>(slots: &BTreeMap<K, Slot<T>>) -> impl Iterator<Item = (PartDigest, &PacketPart)> {
+    slots.values().map(|slot| (slot.digest, &slot.part))
+}

@@ -1,0 +1,84 @@
+//! Compares the open parts with each connected hub after every change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_api::http::blocking;
+use cresset_hub::error::ServiceError;
+use cresset_network::{ProposalHandler, RequestError, RequestRejection};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::proposals::ProposalMessage;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::sleep;
+
+use crate::service::ProposalService;
+
+/// Changes within this time share one exchange.
+const BATCH_PERIOD: Duration = Duration::from_millis(500);
+/// How often to look for new peers and a new roster or certificate, and to retry a failed exchange.
+const POLL_PERIOD: Duration = Duration::from_secs(3);
+
+impl ProposalHandler for ProposalService {
+    fn respond(&self, request: ProposalMessage) -> Result<ProposalMessage, RequestRejection> {
+        self.reply_to_hub(&request).map_err(|_| RequestRejection::Failed)
+    }
+}
+
+/// Runs one task for each connected hub, so that a slow one delays no other. Dropping the future ends them.
+pub(crate) async fn run(service: Arc<ProposalService>) {
+    let mut tasks = JoinSet::new();
+    let mut followed = BTreeMap::<HubId, AbortHandle>::new();
+    let mut last_error = None;
+    loop {
+        let refreshing = service.clone();
+        let error = blocking(move || refreshing.refresh()).await.err().map(|error| error.message);
+        if let Some(message) = error.as_ref().filter(|_| error != last_error) {
+            tracing::warn!(error = %message, "cannot store the officers' open proposals");
+        }
+        last_error = error;
+        let connected = service.connected_hubs();
+        followed.iter().filter(|(hub, _)| !connected.contains(*hub)).for_each(|(_, task)| task.abort());
+        followed.retain(|hub, _| connected.contains(hub));
+        while tasks.try_join_next().is_some() {}
+        for hub in connected {
+            followed.entry(hub).or_insert_with(|| tasks.spawn(follow(service.clone(), hub)));
+        }
+        sleep(POLL_PERIOD).await;
+    }
+}
+
+async fn follow(service: Arc<ProposalService>, hub: HubId) {
+    let mut exchanged = None;
+    loop {
+        let generation = Some(service.generation());
+        if exchanged != generation {
+            match exchange(&service, hub).await {
+                Ok(()) => exchanged = generation,
+                Err(error) => {
+                    tracing::debug!(%hub, %error, "cannot exchange proposals with a peer; retrying");
+                    sleep(POLL_PERIOD).await;
+                }
+            }
+        }
+        sleep(BATCH_PERIOD).await;
+    }
+}
+
+/// Fetches the parts that this hub lacks, then sends those that the peer lacks.
+async fn exchange(service: &Arc<ProposalService>, hub: HubId) -> Result<(), ServiceError> {
+    let listing = service.clone();
+    let known_parts = blocking(move || listing.refresh()).await?;
+    let request = ProposalMessage { known_parts, ..ProposalMessage::default() };
+    let response = match service.network.exchange_proposals(hub, &request).await {
+        // An earlier release. It gets the finished roster in the usual way.
+        Err(RequestError::Unsupported) => return Ok(()),
+        response => response.map_err(ServiceError::not_yet)?,
+    };
+    let merging = service.clone();
+    let missing = blocking(move || merging.reply_to_hub(&response)).await?;
+    if !missing.parts.is_empty() {
+        service.network.exchange_proposals(hub, &missing).await.map_err(ServiceError::not_yet)?;
+    }
+    Ok(())
+}

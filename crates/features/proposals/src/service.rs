@@ -1,0 +1,232 @@
+//! Stores the open parts, and imports the rosters that a quorum has signed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cresset_crypto::Verifier;
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_hub::datasets::Dataset;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::MembershipSnapshot;
+use cresset_hub::policy::{self, PolicyService};
+use cresset_hub::startup::HubServices;
+use cresset_network::NetworkHandle;
+use cresset_policy::PolicyBundle;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, PolicyDigest, UnixSeconds};
+use cresset_protocol::membership::packet::{PacketPart, PartKind};
+use cresset_protocol::membership::proposals::{
+    CERTIFICATE_CHAIN, HubReport, MESSAGE_BYTES_MAX, PartDigest, ProposalMessage,
+};
+use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::welcome::CertificateDer;
+use data_encoding::HEXLOWER;
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::overview::ProposalOverview;
+use crate::parts::OpenParts;
+use crate::verify::PartVerifier;
+
+/// How often all parts are verified again, which drops the expired ones, and compared with those of each peer.
+const REVERIFY_SECONDS: u64 = 600;
+
+/// Carries open packet parts for the officers. Its methods may block.
+pub struct ProposalService {
+    pub(crate) network: NetworkHandle,
+    log: Arc<LocalLog>,
+    policy: Arc<PolicyService>,
+    rows: KeyValueStore,
+    state: Mutex<State>,
+    generation: AtomicU64,
+}
+
+#[derive(Default)]
+struct State {
+    parts: OpenParts,
+    /// The parts that are in the database.
+    saved: BTreeSet<PartDigest>,
+    /// The membership and time of the last full verification. `None` until the parts are loaded.
+    verified: Option<(Arc<MembershipSnapshot>, UnixSeconds)>,
+    /// Why a proposal that a quorum has signed is not imported.
+    import_error: Option<String>,
+}
+
+impl ProposalService {
+    /// Creates the service. It loads its parts on first use.
+    pub fn new(hub: &HubServices) -> Self {
+        Self {
+            network: hub.sync.network.clone(),
+            log: hub.log.clone(),
+            policy: hub.policy.clone(),
+            rows: GatewayStorage::of(hub).key_values(Dataset::Proposals),
+            state: Mutex::default(),
+            generation: AtomicU64::new(0),
+        }
+    }
+
+    /// Increases whenever the parts should be compared with those of the peers.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn connected_hubs(&self) -> BTreeSet<HubId> {
+        self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub).collect()
+    }
+
+    /// Follows the roster, the clock and this hub's certificate. Returns the parts that are open now.
+    pub(crate) fn refresh(&self) -> Result<BTreeSet<PartDigest>, ServiceError> {
+        Ok(self.current()?.parts.digests())
+    }
+
+    pub(crate) fn overview(&self) -> Result<ProposalOverview, ServiceError> {
+        let state = self.current()?;
+        let snapshot = self.log.membership.snapshot();
+        Ok(ProposalOverview::new(&state.parts, &snapshot.roster, state.import_error.as_deref(), self.is_isolated()))
+    }
+
+    /// Merges a peer's parts, and returns those that it lacks.
+    pub(crate) fn reply_to_hub(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
+        let mut state = self.current()?;
+        for reason in self.merge(&mut state, &message.parts)? {
+            tracing::debug!(reason, "refused a part from a peer");
+        }
+        Ok(ProposalMessage::reply_to(message, state.parts.iter(), None))
+    }
+
+    /// Merges an officer's rosters and parts, and returns those that the officer lacks.
+    pub(crate) fn reply_to_officer(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
+        let mut state = self.current()?;
+        let imported = self.import(&message.rosters, &state.parts, &message.parts);
+        let mut refusals = Vec::from_iter(imported.err().map(|error| error.message));
+        refusals.extend(self.merge(&mut state, &message.parts)?);
+        refusals.extend(state.import_error.clone());
+        let certificates = state.parts.certificates.iter().map(|(hub, slot)| (*hub, slot.value)).collect();
+        let parts = state.parts.iter().filter(|(_, part)| part.kind != CERTIFICATE_CHAIN);
+        let mut reply = ProposalMessage::reply_to(message, parts, Some(&self.log.membership.chain()));
+        reply.report = Some(HubReport { refusals, certificates, is_isolated: self.is_isolated() });
+        Ok(reply)
+    }
+
+    /// Adds a request for new keys, in place of the hub's earlier one.
+    pub(crate) fn submit_renewal(&self, bytes: Vec<u8>) -> Result<(), ServiceError> {
+        let part = PacketPart { kind: PartKind::RENEWAL, bytes };
+        let digest = PartDigest::of(&part);
+        let mut state = self.current()?;
+        let refusal = self.merge(&mut state, &[part])?.pop();
+        if state.saved.contains(&digest) {
+            return Ok(());
+        }
+        let reason = refusal.as_deref().unwrap_or("it has no new keys, or is no newer than the request that waits");
+        Err(ServiceError::usage(format!("the hubs cannot carry this request: {reason}"))
+            .hint("repeat `cresset renew` with `--out FILE`, and send that file to an officer"))
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.connected_hubs().is_empty() && self.log.membership.snapshot().roster.active_hubs().count() > 1
+    }
+
+    fn current(&self) -> Result<MutexGuard<'_, State>, ServiceError> {
+        let own = self.log.data_dir.certificates().ok().map(|certificates| {
+            let chain: Vec<_> = certificates.chain.into_iter().map(CertificateDer).collect();
+            PacketPart { kind: CERTIFICATE_CHAIN, bytes: codec::encode(&chain) }
+        });
+        let mut state = self.state.lock();
+        self.merge(&mut state, own.as_slice())?;
+        Ok(state)
+    }
+
+    /// Merges and stores parts, and imports the roster that they complete. Returns why parts were refused.
+    fn merge(&self, state: &mut State, offered: &[PacketPart]) -> Result<Vec<String>, ServiceError> {
+        // Another hub may have assembled the roster in force and withheld its bundle. Save that before it is dropped.
+        let in_force = self.log.membership.snapshot().roster.body().policy;
+        if let Err(error) = self.ensure_policy(in_force, &state.parts, offered) {
+            tracing::debug!(%error, "cannot supply the roster's policy bundle");
+        }
+        let verifier = self.reverify(state)?;
+        let refusals = state.parts.merge(offered, &verifier);
+        state.import_error = None;
+        if let Some(roster) = state.parts.assemble(verifier.snapshot.roster.body().quorum as usize) {
+            state.import_error = self.import(&[roster], &state.parts, &[]).err().map(|error| error.message);
+            self.reverify(state)?;
+        }
+        self.save(state)?;
+        Ok(refusals)
+    }
+
+    /// Verifies all parts again if the membership has changed or time has passed.
+    fn reverify(&self, state: &mut State) -> Result<PartVerifier, ServiceError> {
+        let verifier = PartVerifier::new(&self.log.membership, self.log.now());
+        let parts: Vec<PacketPart> = match &state.verified {
+            Some((snapshot, at))
+                if Arc::ptr_eq(snapshot, &verifier.snapshot) && at.0.abs_diff(verifier.now.0) < REVERIFY_SECONDS =>
+            {
+                return Ok(verifier);
+            }
+            Some(_) => state.parts.iter().map(|(_, part)| part.clone()).collect(),
+            None => {
+                let rows = self.rows.range("", "", usize::MAX)?;
+                let parts: Vec<PacketPart> =
+                    rows.iter().filter_map(|(_, bytes)| codec::decode(bytes, MESSAGE_BYTES_MAX).ok()).collect();
+                state.saved = parts.iter().map(PartDigest::of).collect();
+                parts
+            }
+        };
+        state.parts = OpenParts::default();
+        state.parts.merge(&parts, &verifier);
+        state.verified = Some((verifier.snapshot.clone(), verifier.now));
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        Ok(verifier)
+    }
+
+    fn save(&self, state: &mut State) -> Result<(), ServiceError> {
+        let open = state.parts.digests();
+        if open == state.saved {
+            return Ok(());
+        }
+        let removed = state.saved.difference(&open).map(|digest| (HEXLOWER.encode(&digest.0), None));
+        let new = state.parts.iter().filter(|(digest, _)| !state.saved.contains(digest));
+        let added = new.map(|(digest, part)| (HEXLOWER.encode(&digest.0), Some(codec::encode(part))));
+        self.rows.apply(removed.chain(added))?;
+        state.saved = open;
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Imports signed rosters, unless they change to a policy bundle that is missing: that would stop releases at every hub.
+    fn import(&self, rosters: &[SignedRoster], held: &OpenParts, offered: &[PacketPart]) -> Result<(), ServiceError> {
+        let now = self.log.now();
+        let mut chain = self.log.membership.chain();
+        let before = chain.effective().body().policy;
+        // `accept` below stops at the same roster, and reports why.
+        let _ = rosters.iter().try_for_each(|roster| chain.accept(roster, now, &Verifier).map(drop));
+        let after = chain.effective().body().policy;
+        if after != before {
+            self.ensure_policy(after, held, offered)?;
+        }
+        self.log.membership.accept(rosters, now).map(drop).map_err(ServiceError::integrity)
+    }
+
+    /// Imports the bundle that a verified roster names from the parts, unless the hub has it.
+    fn ensure_policy(
+        &self,
+        named: Option<PolicyDigest>,
+        held: &OpenParts,
+        offered: &[PacketPart],
+    ) -> Result<(), ServiceError> {
+        let Some(digest) = named else { return Ok(()) };
+        if policy::is_stored(&self.policy, &digest)? {
+            return Ok(());
+        }
+        let parts = held.iter().map(|(_, part)| part).chain(offered).filter(|part| part.kind == PartKind::POLICY);
+        let mut bundles = parts.filter_map(|part| PolicyBundle::from_bytes(&part.bytes).ok());
+        let bundle = bundles.find(|bundle| bundle.digest() == digest).ok_or_else(|| {
+            ServiceError::not_yet(format!(
+                "the new roster waits for policy bundle {digest}: an officer runs `cresset-pki continue BUNDLE`"
+            ))
+        })?;
+        policy::import(&self.policy, &bundle)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+//! Both sides of `/cresset/proposals/1` (`protocol-spec/22-proposals.md`): one request and one response on each stream.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::proposals::{MESSAGE_BYTES_MAX, ProposalMessage};
+use futures::{AsyncWriteExt, StreamExt};
+use libp2p::Stream;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use crate::behaviour::PROPOSALS_PROTOCOL;
+use crate::frame::{self, FrameError};
+use crate::handle::{NetworkHandle, RequestError};
+use crate::messages::RequestRejection;
+use crate::rate_limit::RateLimitedResource;
+use crate::streams::refuse;
+
+/// Maximum duration of a request and its response.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// A hub sends one request at a time, but its previous stream may still be closing.
+const STREAMS_PER_HUB_MAX: usize = 2;
+
+/// Answers other hubs' messages about open proposals.
+pub trait ProposalHandler: Send + Sync + 'static {
+    /// Handles a request from a hub with a full session. May block.
+    fn respond(&self, request: ProposalMessage) -> Result<ProposalMessage, RequestRejection>;
+}
+
+impl NetworkHandle {
+    /// Sends a message about open proposals, and returns the hub's unverified response.
+    ///
+    /// # Errors
+    /// [`RequestError`], with [`RequestError::Unsupported`] if the hub's release does not carry proposals.
+    pub async fn exchange_proposals(
+        &self,
+        hub: HubId,
+        request: &ProposalMessage,
+    ) -> Result<ProposalMessage, RequestError> {
+        let mut stream = self.open(hub, PROPOSALS_PROTOCOL).await?;
+        let exchange = async {
+            write(&mut stream, request).await?;
+            read(&mut stream).await
+        };
+        Ok(tokio::time::timeout(EXCHANGE_TIMEOUT, exchange).await.map_err(|_| RequestError::TimedOut)??)
+    }
+
+    /// Serves such messages until the future is dropped. Returns at once if a server is already running.
+    pub async fn serve_proposals(&self, handler: Arc<dyn ProposalHandler>) {
+        let Ok(mut incoming) = self.control.clone().accept(PROPOSALS_PROTOCOL) else { return };
+        let mut running = JoinSet::new();
+        let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+        while let Some((peer, stream)) = incoming.next().await {
+            while running.try_join_next().is_some() {}
+            // Dropping a stream resets it.
+            let Some(hub) = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub) else {
+                continue;
+            };
+            if !self.rate_limits.allow(hub, RateLimitedResource::ProposalRequests, 1) {
+                continue;
+            }
+            let of_hub = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
+            let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
+            let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve(handler.clone(), stream));
+            running.spawn(async move {
+                if let Ok(Err(error)) = serving.await {
+                    tracing::debug!(%hub, %error, "an exchange of proposals ended early");
+                }
+                drop(slot);
+            });
+        }
+    }
+}
+
+async fn serve(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
+    let request = read(&mut stream).await?;
+    let response = tokio::task::spawn_blocking(move || handler.respond(request)).await;
+    match response.unwrap_or(Err(RequestRejection::Failed)) {
+        Ok(response) => {
+            write(&mut stream, &response).await?;
+            stream.close().await.map_err(FrameError::Io)
+        }
+        Err(rejection) => refuse(&mut stream, rejection).await,
+    }
+}
+
+async fn write(stream: &mut Stream, message: &ProposalMessage) -> Result<(), FrameError> {
+    let bytes = message.to_bytes();
+    frame::put_message(stream, &(bytes.len() as u64)).await?;
+    frame::write_bytes(stream, &bytes).await
+}
+
+async fn read(stream: &mut Stream) -> Result<ProposalMessage, FrameError> {
+    let length: u64 = frame::read_message(stream).await?;
+    if length > MESSAGE_BYTES_MAX as u64 {
+        return Err(FrameError::TooLarge { length: usize::try_from(length).unwrap_or(usize::MAX) });
+    }
+    Ok(ProposalMessage::from_bytes(&frame::read_bytes(stream, length).await?)?)
+}

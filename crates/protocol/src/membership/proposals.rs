@@ -1,0 +1,131 @@
+//! The message with which officers and hubs exchange open packet parts (`protocol-spec/22-proposals.md`).
+
+use std::collections::BTreeSet;
+
+use minicbor::{Decode, Encode};
+
+use super::chain::RosterChain;
+use super::packet::{PacketPart, PartKind};
+use super::roster::SignedRoster;
+use crate::codec::{self, CodecError};
+use crate::hash::sha256;
+use crate::ids::{HubId, RosterDigest, UnixSeconds};
+use crate::limits::{FRAME_BYTES_MAX, ROSTER_BYTES_MAX};
+
+/// The route of the HTTPS API to which officers post.
+pub const EXCHANGE_ROUTE: &str = "/proposals/exchange";
+/// Maximum size of an encoded message.
+pub const MESSAGE_BYTES_MAX: usize = CONTENT_BYTES_MAX + FRAME_BYTES_MAX;
+/// Maximum size of the rosters and parts in one message. The rest follows in the next message.
+const CONTENT_BYTES_MAX: usize = 2 * ROSTER_BYTES_MAX;
+
+/// A hub's certificate and its issuers without the root, as an array of DER strings.
+pub const CERTIFICATE_CHAIN: PartKind = PartKind(30);
+
+/// The only kinds that hubs carry, in the order in which they are verified. Every hub may read them.
+pub const CARRIED_KINDS: [PartKind; 7] = [
+    PartKind::DECISION,
+    PartKind::JOIN_REQUEST,
+    PartKind::RENEWAL,
+    PartKind::PROPOSAL,
+    PartKind::SIGNATURE,
+    PartKind::POLICY,
+    CERTIFICATE_CHAIN,
+];
+
+/// Identifies a part, so that it is not sent twice. It is never signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub struct PartDigest(
+    /// SHA-256 of the kind (two bytes, big-endian) and the part's bytes.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub [u8; 32],
+);
+
+impl PartDigest {
+    /// The digest of a part.
+    pub fn of(part: &PacketPart) -> Self {
+        Self(sha256(&[part.kind.0.to_be_bytes().as_slice(), part.bytes.as_slice()]))
+    }
+}
+
+/// A request or a response: what the sender has, and what it believes that the receiver lacks. Nothing in it is verified.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ProposalMessage {
+    /// The parts that the sender has.
+    #[n(0)]
+    pub known_parts: BTreeSet<PartDigest>,
+    /// Parts for the receiver.
+    #[n(1)]
+    pub parts: Vec<PacketPart>,
+    /// The rosters that the sender has. Empty between hubs, which have their own protocol for rosters.
+    #[n(2)]
+    pub known_rosters: BTreeSet<RosterDigest>,
+    /// Rosters for the receiver, in the order of the chain.
+    #[n(3)]
+    pub rosters: Vec<SignedRoster>,
+    /// Present in a hub's response to an officer.
+    #[n(4)]
+    pub report: Option<HubReport>,
+}
+
+/// What a hub tells an officer. It is unsigned, and serves only for warnings and reminders.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct HubReport {
+    /// Why parts or rosters of the request were refused.
+    #[n(0)]
+    pub refusals: Vec<String>,
+    /// When the newest known certificate of each hub expires.
+    #[n(1)]
+    pub certificates: Vec<(HubId, UnixSeconds)>,
+    /// Whether there are other active hubs, and none of them is connected.
+    #[n(2)]
+    pub is_isolated: bool,
+}
+
+impl ProposalMessage {
+    /// Parses a message.
+    ///
+    /// # Errors
+    /// The input is not canonical, or too large.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        codec::decode(bytes, MESSAGE_BYTES_MAX)
+    }
+
+    /// Canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Lists the sender's parts and rosters, and includes as many of those that `other` does not list as fit.
+    pub fn reply_to<'a>(
+        other: &Self,
+        parts: impl IntoIterator<Item = (PartDigest, &'a PacketPart)>,
+        chain: Option<&RosterChain>,
+    ) -> Self {
+        let mut message = Self::default();
+        let mut total = 0_usize;
+        let mut fits = |bytes: usize| {
+            total = total.saturating_add(bytes);
+            total <= CONTENT_BYTES_MAX
+        };
+        for roster in chain.into_iter().flat_map(|chain| chain.iter()) {
+            message.known_rosters.insert(roster.digest());
+            if !other.known_rosters.contains(&roster.digest()) && fits(codec::encode(roster.signed()).len()) {
+                message.rosters.push(roster.signed().clone());
+            }
+        }
+        let mut parts: Vec<_> = parts.into_iter().filter(|(_, part)| CARRIED_KINDS.contains(&part.kind)).collect();
+        // Small parts first, so that no proposal arrives without the signature for which it is kept.
+        parts.sort_by_key(|(_, part)| part.bytes.len());
+        for (digest, part) in parts {
+            message.known_parts.insert(digest);
+            if !other.known_parts.contains(&digest) && fits(part.bytes.len()) {
+                message.parts.push(part.clone());
+            }
+        }
+        message
+    }
+}
