@@ -228,7 +228,7 @@ impl Default for DatabaseConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CertificateConfig {
-    /// HOST:PORT of the issuing service that renews the certificate. Without it an operator exchanges files.
+    /// HOST:PORT of the issuing service that renews the certificate, in place of the address in the roster.
     pub desk: Option<String>,
 }
 

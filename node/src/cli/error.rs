@@ -11,6 +11,8 @@ use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
 use cresset_gateway::oidc::OidcError;
 use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::lifecycle::enrol::recovery::RecoveryError;
+use cresset_hub::lifecycle::renewal::desk_client::DeskError;
 use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::supervisor::TaskEnded;
@@ -80,6 +82,16 @@ pub(crate) enum NodeError {
     Accounts(#[from] AccountError),
     #[error(transparent)]
     Misp(#[from] MispOpenError),
+    #[error("cannot get the welcome bundle from `{address}`")]
+    Desk { address: String, source: DeskError },
+    #[error("cannot replace the recovery key: {0}")]
+    RecoveryKeyKept(&'static str),
+    #[error("no roster lists this hub yet")]
+    NotEnrolled,
+    #[error(transparent)]
+    UnreadableRecoveryFile(RecoveryError),
+    #[error("the two PINs differ; the token was not changed")]
+    PinsDiffer,
     /// `--json` without a command.
     #[error("a command is missing; see --help")]
     NoCommand,
@@ -134,6 +146,8 @@ impl NodeError {
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
+            Self::RecoveryKeyKept(_) | Self::Desk { source: DeskError::Address, .. } => ExitCode::Usage,
+            Self::PinsDiffer => ExitCode::Token,
             Self::Command(error) => error.exit_code(),
             Self::Enrol(error) => enrol_exit_code(error),
             Self::KeyStore(error)
@@ -183,6 +197,14 @@ impl NodeError {
             }
             Self::KeyStore(KeyStoreError::Pin(PinError::NoCredential { .. })) => {
                 "run this at a terminal to type the PIN, or set CREDENTIALS_DIRECTORY to a directory with the PIN file"
+            }
+            Self::Desk { source: DeskError::Rejected { .. }, .. } => {
+                "try again when the officers have signed the roster and a running hub or the issuing CA has it"
+            }
+            Self::Desk { .. } => "check the address and [network] proxy, or ask the issuing CA for a file",
+            Self::NotEnrolled => "run `cresset enrol finish` first",
+            Self::KeyStore(KeyStoreError::NoToken { .. }) => {
+                "correct [keys] token; for a new hub, `cresset enrol request` initialises an empty token at a terminal or with --so-pin-file"
             }
             Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
             Self::KeyStore(_) => "`cresset doctor` checks the token step by step",

@@ -45,6 +45,8 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset enrol request --consortium consortium.id --country AT --domain hub-at.example --endpoint hub-at.example:7443 \
          --evidence act.pdf --recovery-key-out recovery.key -o hub-at.request",
     "cresset enrol finish hub-at.welcome",
+    "cresset enrol finish --desk desk.example:7480",
+    "cresset enrol check-recovery-key recovery.key",
     "cresset config check",
     "cresset run --config /etc/cresset/cresset.toml",
     "cresset run --gateway",

@@ -252,10 +252,7 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Init(arguments) => return init::run(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::check(config, output),
         Command::Doctor => return doctor::run(config, output),
-        Command::Enrol(EnrolCommand::Request(arguments)) => {
-            return enrol::request(&as_owner(config)?, arguments, output);
-        }
-        Command::Enrol(EnrolCommand::Finish(arguments)) => return enrol::finish(&as_owner(config)?, arguments, output),
+        Command::Enrol(command) => return enrol::run(&as_owner(config)?, command, output),
         Command::Run(arguments) => return run::run(config, as_owner(config)?, arguments),
         Command::Migrate(arguments) => return migrate::run(&as_owner(config)?, arguments, output),
         Command::Signer => return signer::run(),

@@ -20,12 +20,12 @@ use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
+use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
-use crate::cli::enrol::WELCOME_BYTES_MAX;
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::startup::{Node, StartError};
@@ -139,7 +139,7 @@ fn restore_files(
         return if is_needed { Err(NodeError::WelcomeMissing) } else { Ok(()) };
     };
     // Roster and certificate of a backup may be older than the keys on the token.
-    let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
+    let welcome = files::read(welcome, PACKET_BYTES_MAX)?;
     match finish::finish(home, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery) {
         Err(error) if is_needed => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),

@@ -186,6 +186,27 @@ fn a_request_proves_every_key_and_can_be_made_again() {
     assert!(is_private(&hub.path("recovery.key")) && is_private(&hub.path("data/keys/manifest.cbor")));
 }
 
+#[test]
+fn a_repeated_request_keeps_the_offline_recovery_key_unless_told_to_replace_it() {
+    let hub = Hub::initialised();
+    let key = |request: EnrolmentRequest| {
+        request.check(&ConsortiumId([1; 32]), now(), &Verifier).unwrap().body().recovery_key.clone()
+    };
+    let repeat = |options: &str, code| {
+        let line = format!("enrol request --country AT --domain at.hub.example --evidence act.pdf -o q {options}");
+        hub.run(&line.split_whitespace().collect::<Vec<_>>(), code);
+        key(EnrolmentRequest::from_bytes(&fs::read(hub.path("q")).unwrap()).unwrap())
+    };
+    let first = key(hub.request("q"));
+    fs::rename(hub.path("recovery.key"), hub.path("offline.key")).unwrap();
+    assert_eq!(repeat("--recovery-key-out recovery.key", 0), first);
+    assert!(!hub.path("recovery.key").exists());
+    assert_eq!(repeat("--recovery-key-out offline.key --replace-recovery-key", 2), first);
+    let second = repeat("--recovery-key-out recovery.key --replace-recovery-key", 0);
+    assert_ne!(second, first);
+    assert_eq!(repeat("--recovery-key-out offline.key", 9), second);
+}
+
 fn is_private(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     fs::metadata(path).unwrap().mode() & 0o077 == 0

@@ -36,7 +36,7 @@ const OBJECTS_BESIDE: usize = 20;
 const SEARCHES: usize = 20;
 /// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
-/// Certificates live 90 days and are renewed at 60: the issuing CA is away from two days before to six days after that.
+/// Certificates live 90 days and are renewed from day 59: the issuing CA is away from a day before that, for eight days.
 const AWAY_FROM: i64 = 58;
 const AWAY_DAYS: i64 = 8;
 
@@ -164,7 +164,6 @@ impl<'a> RenewalScenario<'a> {
         let programs = self.programs;
         let topology = self.topology;
         let chain = founding::list_renewal(programs, topology, self.consortium, self.version, request, CHANGEOVER)?;
-        founding::show_desk(topology, &chain)?;
         network.hub(LUXEMBOURG).import_roster(&chain)
     }
 

@@ -212,7 +212,7 @@ impl HubServices {
         tasks.essential("heartbeat", HeartbeatWriter::resume(sync.clone()).run(changes));
         tasks.essential("data key check", unreadable::watch(store, config.erase_dir(), keys_checked));
         let relay_bytes = config.storage.relay_bytes;
-        let issuer = config.certificate.desk.clone();
+        let desk = renewal::issuing_service::DeskSettings::of(config);
         tasks.restarting("housekeeping", on(log, move |log| housekeeping(log, relay_bytes)));
         tasks.restarting("policy", on(policy, move |policy| policy::run(policy, peers.clone())));
         tasks.restarting("holds", on(publisher, hold::run));
@@ -237,8 +237,9 @@ impl HubServices {
         tasks.restarting("republishing", on(lifecycle, republish::run));
         tasks.restarting("repair", on(lifecycle, repair::run));
         tasks.restarting("key renewal", on(lifecycle, renewal::run));
-        let renew_certificate = move |service| renewal::certificate::run(service, issuer.clone());
-        tasks.restarting("certificate", on(lifecycle, renew_certificate));
+        let renew_certificate = move |service| renewal::issuing_service::run(service, desk.clone());
+        tasks.restarting("issuing service", on(lifecycle, renew_certificate));
+        tasks.restarting("certificate", on(lifecycle, renewal::certificate::run));
         tasks.job("search index", on(catalog, Catalog::index_remaining));
         tasks.job("earlier refusals", on(ingest, ingest::revisit_refusals));
         let finish_unapplied = move |service| withdrawal::finish_unapplied(service, unapplied.clone());

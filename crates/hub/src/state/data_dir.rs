@@ -21,7 +21,7 @@ use cresset_protocol::membership::group::PLAINTEXT_BYTES;
 use cresset_protocol::membership::roster::GroupDocument;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::welcome::CertificateDer;
-use cresset_protocol::signing::SignatureVerifier;
+use cresset_protocol::signing::{EncryptionPublicKey, SignatureVerifier};
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 
@@ -56,6 +56,7 @@ const PAST_SUSPENSIONS: &str = "past-suspensions.cbor";
 const BRAKE: &str = "brake.cbor";
 const LEAVING: &str = "leaving.cbor";
 const PSEUDONYMS: &str = "pseudonyms.wrapped";
+const RECOVERY_KEY: &str = "recovery-public-key.cbor";
 const GROUPS: &str = "groups.wrapped";
 
 /// The small files of the data directory.
@@ -220,6 +221,16 @@ impl DataDir {
 
     pub(crate) fn set_revocations(&self, bytes: &[u8]) -> Result<(), DataDirError> {
         self.roster.write("revocations.cbor", bytes)
+    }
+
+    /// The public recovery key of the last enrolment request. `None` before the first, and for requests older than 0.4.0.
+    pub fn requested_recovery_key(&self) -> Result<Option<EncryptionPublicKey>, DataDirError> {
+        self.keys.decode(RECOVERY_KEY, STATEMENT_BYTES_MAX)
+    }
+
+    /// Remembers the public recovery key, whose file is about to go offline.
+    pub fn set_requested_recovery_key(&self, key: &EncryptionPublicKey) -> Result<(), DataDirError> {
+        self.keys.write(RECOVERY_KEY, &codec::encode(key))
     }
 
     /// The manifest of the log that this hub writes.

@@ -12,10 +12,12 @@ use axum::{Json, Router};
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
+use cresset_hub::lifecycle::enrol::finish::{self, WelcomeReport};
 use cresset_hub::lifecycle::renewal::request::{RenewalOptions, make};
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
+use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
 use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
@@ -24,6 +26,7 @@ pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Ro
     Router::new()
         .route("/v1/crl", post(revocation_list))
         .with_state(log)
+        .route("/v1/welcome", post(welcome))
         .route("/v1/renewal", post(renewal))
         .with_state(lifecycle)
 }
@@ -38,6 +41,11 @@ async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> ApiRes
         roster: taken.roster.0,
         next_update: taken.list.next_update.0,
     }))
+}
+
+async fn welcome(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
+    let bundle = read(body, PACKET_BYTES_MAX).await?;
+    Ok(Json(blocking(move || finish::adopt(&lifecycle, &bundle)).await?))
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.

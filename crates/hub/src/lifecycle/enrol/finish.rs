@@ -6,7 +6,8 @@ use std::time::Duration;
 use cresset_crypto::{Verifier, encryption_key_id, hpke_open};
 use cresset_network::transport::{self, judge_certificate};
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
@@ -14,9 +15,13 @@ use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;
 use cresset_token::csr::HubKeyNames;
 use rustls::pki_types::UnixTime;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::EnrolError;
+use super::recovery::fingerprint;
+use crate::error::ServiceError;
+use crate::lifecycle::LifecycleService;
 use crate::lifecycle::renewal::listing::{HeldKeyMaterial, LOG};
 use crate::state::data_dir::{DataDir, DataDirError};
 
@@ -30,7 +35,48 @@ pub enum WelcomePurpose {
     Recovery,
 }
 
-/// Opens, verifies and stores; returns the roster that lists this hub.
+/// What `cresset enrol finish` reports.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct WelcomeReport {
+    /// The consortium id.
+    pub consortium: String,
+    /// The version of the roster in force.
+    pub roster_version: u64,
+    /// When it expires, in POSIX seconds.
+    pub roster_expires: u64,
+    /// The number of active hubs.
+    pub hubs: usize,
+    /// The fingerprint of the recovery key that the roster lists.
+    pub recovery_key_fingerprint: String,
+    /// Warnings about the roster and the recovery key.
+    pub warnings: Vec<String>,
+}
+
+impl WelcomeReport {
+    /// Describes the roster that lists this hub.
+    pub fn new(data_dir: &DataDir, roster: &VerifiedRoster, now: UnixSeconds) -> Result<Self, EnrolError> {
+        let me = data_dir.manifest()?.value().hub;
+        let listed = &roster.hub(&me).ok_or(EnrolError::NotActive(roster.version()))?.recovery_key;
+        let mut warnings: Vec<String> = roster.warnings(now).iter().map(ToString::to_string).collect();
+        if data_dir.requested_recovery_key()?.is_some_and(|requested| requested != *listed) {
+            warnings.push(
+                "the roster does not list the recovery key of your last request; find the right file with \
+                 `cresset enrol check-recovery-key FILE`"
+                    .to_owned(),
+            );
+        }
+        Ok(Self {
+            consortium: roster.consortium().to_string(),
+            roster_version: roster.version().0,
+            roster_expires: roster.body().expires.0,
+            hubs: roster.active_hubs().count(),
+            recovery_key_fingerprint: fingerprint(listed),
+            warnings,
+        })
+    }
+}
+
+/// Verifies a welcome bundle or a packet, and stores it for a stopped hub. Returns the roster that lists this hub.
 pub fn finish(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
@@ -38,10 +84,47 @@ pub fn finish(
     now: UnixSeconds,
     occasion: WelcomePurpose,
 ) -> Result<Arc<VerifiedRoster>, EnrolError> {
+    let (chain, certificates) = verify(data_dir, keys, bundle, now, occasion)?;
+    data_dir.set_certificates(&certificates)?;
+    if matches!(data_dir.chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
+        data_dir.begin_first_contact()?;
+    }
+    data_dir.set_chain(&chain)?;
+    Ok(chain.effective())
+}
+
+/// Like [`finish`] for a running hub, which adopts the roster, passes it on and presents the certificate.
+pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeReport, ServiceError> {
+    let data_dir = &lifecycle.log.data_dir;
+    let now = lifecycle.log.now();
+    let refused = |error: EnrolError| match error.hint() {
+        Some(hint) => ServiceError::integrity(error).hint(hint),
+        None => ServiceError::integrity(error),
+    };
+    let verified = verify(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
+    let (chain, certificates) = verified.map_err(refused)?;
+    lifecycle.membership.accept(&chain.to_file().rosters, now).map_err(ServiceError::integrity)?;
+    data_dir.set_certificates(&certificates)?;
+    lifecycle.renewal.new_certificate.notify_one();
+    WelcomeReport::new(data_dir, &chain.effective(), now).map_err(refused)
+}
+
+/// Returns the merged roster chain and the certificates, if they fit this hub's keys.
+fn verify(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    bundle: &[u8],
+    now: UnixSeconds,
+    occasion: WelcomePurpose,
+) -> Result<(RosterChain, Vec<CertificateDer>), EnrolError> {
     let consortium = data_dir.consortium()?;
     let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
-    let welcome = WelcomeBundle::from_bytes(bundle)?;
+    let packet = Packet::has_header(bundle).then(|| Packet::from_bytes(bundle)).transpose()?;
+    let welcome = WelcomeBundle::from_bytes(match &packet {
+        Some(packet) => packet.welcome(&me).ok_or(EnrolError::NotInPacket)?,
+        None => bundle,
+    })?;
     if welcome.consortium != consortium {
         return Err(EnrolError::OtherConsortium { expected: consortium, found: welcome.consortium });
     }
@@ -53,7 +136,11 @@ pub fn finish(
     let pair = pairs.iter().map(|(_, pair)| pair).find(|pair| encryption_key_id(pair.public()) == welcome.key);
     let pair = pair.ok_or(EnrolError::NoSuchKey(welcome.key))?;
     let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &me, &welcome.key);
-    let content = WelcomeContent::from_bytes(&hpke_open(pair, &info, &[], &welcome.sealed)?)?;
+    let mut content = WelcomeContent::from_bytes(&hpke_open(pair, &info, &[], &welcome.sealed)?)?;
+    // The welcome bundles of a packet share one roster chain.
+    if let Some(shared) = packet.as_ref().and_then(Packet::rosters) {
+        content.rosters.rosters.extend(RosterFile::from_bytes(shared)?.rosters);
+    }
 
     let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
     let chain = join(data_dir, arrived, now)?;
@@ -70,13 +157,7 @@ pub fn finish(
         return Err(EnrolError::Mismatch(what));
     }
     check_certificates(&chain, entry, &content.certificates, now)?;
-
-    data_dir.set_certificates(&content.certificates)?;
-    if matches!(data_dir.chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
-        data_dir.begin_first_contact()?;
-    }
-    data_dir.set_chain(&chain)?;
-    Ok(roster)
+    Ok((chain, content.certificates))
 }
 
 /// Merges the chains: a hub that was enrolled before may know newer rosters than the bundle.

@@ -8,6 +8,7 @@ use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::enrolment::CheckedEnrolment;
+use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::{
     HubEntry, HubStatus, Officer, PqCustody, RosterBody, RosterSignature, SignedRoster, VersionRange,
 };
@@ -17,7 +18,7 @@ use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
 
 use super::EnrolError;
-use super::finish::{WelcomePurpose, finish};
+use super::finish::{WelcomePurpose, WelcomeReport, finish};
 use super::request::{EnrolmentParams, designation, make};
 use crate::config::HubConfig;
 use crate::state::data_dir::DataDir;
@@ -168,6 +169,31 @@ fn a_request_and_its_welcome_make_a_member() {
         roster.digest()
     );
     assert!(!scene.data_dir.awaits_first_contact().unwrap());
+}
+
+#[test]
+fn a_packet_needs_a_welcome_for_this_hub() {
+    let scene = scene();
+    let read =
+        |packet: &Packet| finish(&scene.data_dir, &scene.keys, &packet.to_bytes(), LATER, WelcomePurpose::Enrolment);
+    let welcome = scene.welcome(scene.bundle());
+    let mut packet = Packet::default();
+    packet.insert(PartKind::WELCOME, WelcomeBundle { hub: HubId([9; 16]), ..welcome.clone() }.to_bytes());
+    assert!(matches!(read(&packet), Err(EnrolError::NotInPacket)));
+    packet.insert(PartKind::WELCOME, welcome.to_bytes());
+    assert_eq!(read(&packet).unwrap().version(), RosterVersion(1));
+}
+
+#[test]
+fn a_roster_with_an_earlier_recovery_key_gives_a_warning() {
+    let scene = scene();
+    let welcome = scene.welcome(scene.bundle()).to_bytes();
+    let roster = finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
+    for (requested, warns) in [(scene.request.body().recovery_key.clone(), false), (order().recovery_key, true)] {
+        scene.data_dir.set_requested_recovery_key(&requested).unwrap();
+        let report = WelcomeReport::new(&scene.data_dir, &roster, LATER).unwrap();
+        assert_eq!(report.warnings.iter().any(|warning| warning.contains("recovery key")), warns);
+    }
 }
 
 #[test]

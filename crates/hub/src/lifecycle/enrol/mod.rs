@@ -61,6 +61,17 @@ pub enum EnrolError {
     /// The welcome file is encrypted to a key that this hub lacks.
     #[error("the welcome file is encrypted to key {0}, which this hub does not hold")]
     NoSuchKey(EncryptionKeyId),
+    /// The packet has no welcome bundle for this hub.
+    #[error("the packet has no certificate for this hub")]
+    NotInPacket,
+    /// A recovery file has another key than the roster or the request.
+    #[error("the file has the recovery key {found}, but this hub's is {expected}")]
+    OtherRecoveryKey {
+        /// The fingerprint of the hub's key.
+        expected: String,
+        /// The fingerprint of the file's key.
+        found: String,
+    },
     /// The roster does not list this hub as active.
     #[error("roster version {0} does not list this hub as active")]
     NotActive(RosterVersion),
@@ -126,6 +137,10 @@ impl EnrolError {
                 Some("ask the officers for the welcome file that answers this hub's newest request")
             }
             Self::NotActive(_) | Self::Expired(_) => Some("ask the officers for a welcome file with the newest roster"),
+            Self::NotInPacket => Some("ask the issuing CA for the packet that its `cresset-pki continue` writes"),
+            Self::OtherRecoveryKey { .. } => {
+                Some("this file cannot recover the hub; find the one that was written with the hub's request")
+            }
             Self::Mismatch(_) => Some("the officers approved another request; send them the current one"),
             Self::Request(EnrolmentError::FromTheFuture) => Some("set the clock of this machine"),
             Self::Recovery(error) => Some(error.hint()),

@@ -9,10 +9,11 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use cresset_crypto::{EncryptionKeyPair, HpkeError};
+use cresset_crypto::{EncryptionKeyPair, HpkeError, encryption_key_id};
 use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::ids::KeyPeriod;
 use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::signing::EncryptionPublicKey;
 use data_encoding::HEXLOWER;
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -35,6 +36,11 @@ pub struct RecoveryFile {
     pub manifest: Option<Canonical<LogManifest>>,
     /// The hub's `software_keys`, if it has any.
     pub software_keys: Option<KeySnapshot>,
+}
+
+/// The name by which commands show a recovery key: the digest of its public half.
+pub fn fingerprint(key: &EncryptionPublicKey) -> String {
+    encryption_key_id(key).to_string()
 }
 
 /// Reads the key pair of an earlier run, or generates one and writes it with mode 0600.

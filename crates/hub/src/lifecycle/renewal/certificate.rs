@@ -1,5 +1,4 @@
-//! The certificate of a running hub. A new one is loaded without a restart, and requested in time if the configuration
-//! names an issuing service.
+//! The certificate of a running hub. A new one is loaded without a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +12,6 @@ use super::connection_keys::identity;
 pub use super::validity::CertificateValidity;
 use super::validity::judge;
 use crate::lifecycle::LifecycleService;
-use crate::lifecycle::renewal::issuing_service::IssuerClient;
 use crate::membership::revocation;
 use crate::text::{span, time};
 
@@ -23,18 +21,15 @@ const DAY_S: u64 = 86_400;
 pub const WARN_SECONDS: u64 = 30 * DAY_S;
 
 /// Watches the certificate files, the roster and the clock.
-pub async fn run(lifecycle: Arc<LifecycleService>, issuer: Option<String>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.changes();
     let mut shown = PresentedCertificate::default();
-    let mut issuer = issuer.map(IssuerClient::new);
     loop {
         changes.borrow_and_update();
         tokio::task::block_in_place(|| shown.follow(&lifecycle));
-        if let Some(issuer) = &mut issuer {
-            issuer.poll(&lifecycle).await;
-        }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
+            () = lifecycle.renewal.new_certificate.notified() => {}
             () = tokio::time::sleep(LOOK_PERIOD) => {}
         }
     }

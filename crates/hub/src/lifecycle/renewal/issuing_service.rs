@@ -1,151 +1,235 @@
-//! Asks the issuing service (`cresset-pki desk`) for a certificate when one is due, and for the revocation list once a
-//! day.
+//! Automatic renewal: exchanges rosters with the issuing service, and fetches certificates and the revocation list from it.
 //!
-//! Renewal is automatic only if keys, domain and roster entry are unchanged. An unreachable service stops nothing and
-//! is retried with back-off.
+//! None of this needs a valid certificate or a peer, so it also brings back a hub whose certificate has expired.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use cresset_network::transport::spki_digest;
-use cresset_protocol::codec::{self, CodecError};
-use cresset_protocol::ids::SpkiDigest;
-use cresset_protocol::limits::{CERTIFICATE_BYTES_MAX, CERTIFICATE_CHAIN_MAX, REVOCATION_LIST_BYTES_MAX};
+use cresset_protocol::ids::{RosterVersion, SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki_digest;
-use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::roster::{Endpoint, HubStatus};
 use cresset_protocol::membership::welcome::CertificateDer;
-use http_body_util::Full;
-use hyper::body::Bytes;
-use hyper::{Method, Request, StatusCode};
+use data_encoding::HEXLOWER;
 use thiserror::Error;
-use tokio::net::TcpStream;
-use tokio::time::Instant;
+use tokio::task::block_in_place;
 
 use super::connection_keys::ConnectionKeys;
+use super::desk_client::{DeskClient, DeskError, DeskStatus};
+use super::desk_probe::DeskProbe;
 use super::validity::{CertificateValidity, judge};
 use super::{RenewalError, request};
-use crate::http::exchange;
+use crate::config::{HubConfig, HubNetworkConfig};
 use crate::lifecycle::LifecycleService;
-use crate::membership::revocation;
+use crate::membership::MembershipError;
+use crate::membership::portions::portions;
+use crate::membership::revocation::{self, RevocationError};
+use crate::state::data_dir::DataDirError;
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
-/// How often the revocation list is fetched; a new one comes every 7 days at least.
-const LIST_PERIOD: Duration = Duration::from_secs(86_400);
-/// All certificates up to the root, and the CBOR around them.
-const CERTIFICATES_BYTES_MAX: usize = CERTIFICATE_CHAIN_MAX * (CERTIFICATE_BYTES_MAX + 8);
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+/// Short even after months of failures, because the hub may be cut off until the service returns.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const PROBE_SECONDS: u64 = 86_400;
 
-pub(super) struct IssuerClient {
-    address: String,
-    certificate: Backoff,
-    list: Backoff,
+/// The settings that decide where and how the hub calls the issuing service.
+#[derive(Clone)]
+pub(crate) struct DeskSettings {
+    configured: Option<String>,
+    network: HubNetworkConfig,
 }
 
-#[derive(Clone, Copy)]
-struct Backoff {
-    not_before: Instant,
-    pause: Duration,
+impl DeskSettings {
+    pub(crate) fn of(config: &HubConfig) -> Self {
+        Self { configured: config.certificate.desk.clone(), network: config.network.clone() }
+    }
+
+    /// The configured address, or else the roster's. `None` if renewal is manual.
+    fn address(&self, listed: Option<&Endpoint>) -> Option<String> {
+        self.configured.clone().or_else(|| listed?.to_string().split('@').next().map(str::to_owned))
+    }
+
+    /// As with other hubs' endpoints, the roster cannot make this hub dial into a network that it is not on.
+    fn check_network(&self, listed: Option<&Endpoint>) -> Result<(), IssuerError> {
+        let networks = &self.network.networks;
+        match listed.filter(|_| self.configured.is_none() && !networks.is_empty()) {
+            Some(desk) if !networks.contains(&desk.network) => Err(IssuerError::OtherNetwork(desk.network.clone())),
+            _ => Ok(()),
+        }
+    }
 }
 
-impl Backoff {
-    fn after(period: Duration) -> Self {
-        Self { not_before: Instant::now() + period, pause: PAUSE_MIN }
-    }
-
-    fn is_due(&self) -> bool {
-        Instant::now() >= self.not_before
-    }
-
-    fn failed(&mut self) {
-        let Self { pause, .. } = *self;
-        *self = Self { not_before: Instant::now() + pause, pause: (pause * 2).min(PAUSE_MAX) };
+/// Calls the service at the start, when the membership changes, daily, and after a failure until a call succeeds.
+pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
+    let mut changes = lifecycle.membership.changes();
+    let mut pause = PAUSE_MIN;
+    let mut last_success = None::<UnixSeconds>;
+    loop {
+        // The wall clock counts, since it is the one by which certificates expire.
+        let now = lifecycle.log.now();
+        if last_success.is_none_or(|at| now.0.abs_diff(at.0) >= PROBE_SECONDS) {
+            last_success = probe(&lifecycle, &settings).await.then_some(now);
+        }
+        if last_success.is_some() {
+            pause = PAUSE_MIN;
+        }
+        match tokio::time::timeout(pause, changes.changed()).await {
+            Ok(Ok(())) => last_success = None,
+            Ok(Err(_)) => return,
+            Err(_) if last_success.is_none() => pause = (pause * 2).min(PAUSE_MAX),
+            Err(_) => {}
+        }
     }
 }
 
-impl IssuerClient {
-    pub(super) fn new(address: String) -> Self {
-        Self { address, certificate: Backoff::after(Duration::ZERO), list: Backoff::after(Duration::ZERO) }
+/// Calls the service, if there is one, and records the result. Returns false after a failure.
+async fn probe(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
+    let roster = lifecycle.membership.snapshot().roster.clone();
+    let listed = roster.extensions().desk();
+    let Some(address) = settings.address(listed).filter(|_| !lifecycle.log.leaving.is_ordered()) else {
+        *lifecycle.renewal.desk.lock() = None;
+        return true;
+    };
+    let outcome = match settings.check_network(listed) {
+        Ok(()) => synchronise(lifecycle, &address, &settings.network).await,
+        refused => refused,
+    };
+    let error = outcome.err().map(|error| error.to_string());
+    let before = lifecycle.renewal.desk();
+    if before.as_ref().and_then(|before| before.error.as_ref()) != error.as_ref() {
+        match &error {
+            Some(error) => tracing::warn!(%error, desk = %address, "automatic renewal fails"),
+            None => tracing::info!(desk = %address, "the issuing service works again"),
+        }
     }
+    let at = lifecycle.log.now();
+    let succeeded = error.is_none();
+    let last_success = if succeeded { Some(at) } else { before.and_then(|before| before.last_success) };
+    *lifecycle.renewal.desk.lock() = Some(DeskProbe { address, at, last_success, error });
+    succeeded
+}
 
-    pub(super) async fn poll(&mut self, lifecycle: &LifecycleService) {
-        if self.certificate.is_due() {
-            match self.renew(lifecycle).await {
-                Ok(()) => self.certificate = Backoff::after(Duration::ZERO),
-                Err(error) => {
-                    let again = self.certificate.pause.as_secs();
-                    tracing::warn!(%error, desk = self.address, again_s = again, "cannot get a certificate from the issuing service");
-                    self.certificate.failed();
-                }
+/// Rosters come first, because they decide which key and root count. The list comes last, because it is verified with the
+/// certificate's issuer. A step that fails does not keep the others from being tried.
+async fn synchronise(
+    lifecycle: &LifecycleService,
+    address: &str,
+    network: &HubNetworkConfig,
+) -> Result<(), IssuerError> {
+    let client = DeskClient::new(address, network)?;
+    let mut status = client.status().await?;
+    let mut rosters = Ok(());
+    if let Some(first) = &status {
+        if first.consortium != lifecycle.log.consortium.to_string() {
+            return Err(IssuerError::OtherConsortium);
+        }
+        if !has_same_rosters(lifecycle, first) {
+            rosters = exchange_rosters(lifecycle, &client, RosterVersion(first.roster_version)).await;
+            status = client.status().await?;
+        }
+    }
+    let issuer = status.as_ref().and_then(|status| status.issuing_certificate.as_deref());
+    let certificate = match status.as_ref().and_then(|status| status.problem.clone()) {
+        Some(problem) => Err(IssuerError::NotReady(problem)),
+        None => renew(lifecycle, &client, issuer).await,
+    };
+    let list = fetch_list(lifecycle, &client).await;
+    rosters.and(certificate).and(list)
+}
+
+fn has_same_rosters(lifecycle: &LifecycleService, status: &DeskStatus) -> bool {
+    let newest = lifecycle.membership.chain().newest();
+    let ours: BTreeSet<String> = newest.iter().map(|roster| roster.digest().to_string()).collect();
+    let theirs: BTreeSet<String> = status.roster_digests.iter().cloned().collect();
+    ours == theirs
+}
+
+/// Starts at the last version that both sides have, so that a conflict in that version reaches the other side too.
+async fn exchange_rosters(
+    lifecycle: &LifecycleService,
+    client: &DeskClient,
+    theirs: RosterVersion,
+) -> Result<(), IssuerError> {
+    let membership = &lifecycle.membership;
+    let ours = membership.newest_version();
+    if ours >= theirs {
+        for portion in portions(membership.rosters_after(RosterVersion(theirs.0.saturating_sub(1)))) {
+            client.send_rosters(portion).await?;
+        }
+    }
+    if ours <= theirs {
+        let request = block_in_place(|| request::proof_of_membership(lifecycle))?;
+        for version in (ours.0..=theirs.0).map(RosterVersion) {
+            let rosters = client.rosters(version, &request).await?;
+            block_in_place(|| membership.accept(&rosters, lifecycle.log.now()))?;
+            // Without progress, a forged status could keep this loop running.
+            if membership.newest_version() < version {
+                return Err(DeskError::InvalidResponse.into());
             }
         }
-        if self.list.is_due() {
-            match self.fetch_list(lifecycle).await {
-                Ok(()) => self.list = Backoff::after(LIST_PERIOD),
-                Err(error) => {
-                    tracing::info!(%error, desk = self.address, "cannot update the revocation list");
-                    self.list.failed();
-                }
-            }
-        }
     }
+    Ok(())
+}
 
-    async fn renew(&self, lifecycle: &LifecycleService) -> Result<(), IssuerError> {
-        let Some((request, key)) = tokio::task::block_in_place(|| due(lifecycle))? else { return Ok(()) };
-        let answer = self.call(Method::POST, "/v1/certificate", request.to_bytes(), CERTIFICATES_BYTES_MAX).await?;
-        let certificates: Vec<CertificateDer> = codec::decode(&answer, CERTIFICATES_BYTES_MAX)?;
-        tokio::task::block_in_place(|| keep(lifecycle, &certificates, key))
-    }
+async fn renew(lifecycle: &LifecycleService, client: &DeskClient, issuer: Option<&str>) -> Result<(), IssuerError> {
+    let Some(keys) = block_in_place(|| due(lifecycle, issuer))? else { return Ok(()) };
+    let request = block_in_place(|| request::certificate_for(lifecycle, &keys))?;
+    let certificates = client.certificates(&request).await?;
+    let key = p384_spki_digest(&keys.next_tls.as_ref().unwrap_or(&keys.tls).1);
+    block_in_place(|| keep(lifecycle, &certificates, key))
+}
 
-    async fn fetch_list(&self, lifecycle: &LifecycleService) -> Result<(), IssuerError> {
-        let list = self.call(Method::GET, "/v1/crl", Vec::new(), REVOCATION_LIST_BYTES_MAX).await?;
-        tokio::task::block_in_place(|| revocation::take_in(&lifecycle.membership, &list, lifecycle.log.now()))?;
-        Ok(())
-    }
-
-    async fn call(&self, method: Method, path: &str, body: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IssuerError> {
-        let request = Request::builder().method(method).uri(path).header(hyper::header::HOST, &self.address);
-        let request = request.body(Full::new(Bytes::from(body))).map_err(|_| IssuerError::Address)?;
-        let conversation = async {
-            let stream = TcpStream::connect(&self.address).await.map_err(IssuerError::Unreachable)?;
-            exchange(stream, request, bytes_max).await?.ok_or(IssuerError::Cut)
-        };
-        let answer = tokio::time::timeout(CALL_TIMEOUT, conversation).await.map_err(|_| IssuerError::Silent)?;
-        match answer? {
-            (StatusCode::OK, answer) => Ok(answer.to_vec()),
-            (status, _) => Err(IssuerError::Refused(status.as_u16())),
-        }
+async fn fetch_list(lifecycle: &LifecycleService, client: &DeskClient) -> Result<(), IssuerError> {
+    let Some(list) = client.revocation_list().await? else { return Ok(()) };
+    match block_in_place(|| revocation::take_in(&lifecycle.membership, &list, lifecycle.log.now())) {
+        // An operator may have imported a newer list.
+        Ok(_) | Err(RevocationError::Older) => Ok(()),
+        Err(error) => Err(IssuerError::List(error)),
     }
 }
 
-/// The request and its key, if a certificate is due: after two thirds of its lifetime, or at once for a new key.
-fn due(lifecycle: &LifecycleService) -> Result<Option<(RenewalRequest, SpkiDigest)>, IssuerError> {
-    // Keys that this hub did not request need an operator.
-    if !lifecycle.renewal.foreign().is_empty() {
-        return Ok(None);
-    }
+/// The hub's keys, if a certificate is due: after two thirds of its lifetime, or at once for a new key or a new `issuer` (the
+/// digest of the issuing CA's certificate).
+fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<ConnectionKeys>, IssuerError> {
     let snapshot = lifecycle.membership.snapshot();
-    let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
+    let Some(hub) = snapshot.roster.hub(&lifecycle.me).filter(|hub| hub.status == HubStatus::Active) else {
+        return Ok(None);
+    };
     let keys = ConnectionKeys::read(lifecycle, hub)?;
-    let certificates = lifecycle.log.data_dir.certificates().map_err(RenewalError::from)?;
-    let life = certificates.chain.first().and_then(|leaf| CertificateValidity::read(leaf));
+    let chain = lifecycle.log.data_dir.certificates()?.chain;
+    let life = chain.first().and_then(|leaf| CertificateValidity::read(leaf));
+    let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
+    // A day early, so that the daily call renews before warnings begin.
+    let next_call = UnixSeconds(lifecycle.log.now().0.saturating_add(PROBE_SECONDS));
     let is_due = keys.next_tls.is_some()
         || !keys.is_certified
-        || life.is_none_or(|life| life.is_renewal_due(lifecycle.log.now()));
-    let key = p384_spki_digest(&keys.next_tls.as_ref().unwrap_or(&keys.tls).1);
-    Ok(is_due.then(|| request::certificate_for(lifecycle, &keys)).transpose()?.map(|request| (request, key)))
+        || issuer.is_some_and(|issuer| own_issuer.as_deref() != Some(issuer))
+        || life.is_none_or(|life| life.is_renewal_due(next_call));
+    if is_due && !lifecycle.renewal.foreign().is_empty() {
+        return Err(IssuerError::ForeignKeys);
+    }
+    Ok(is_due.then_some(keys))
 }
 
-/// Stores the new certificate if peers will accept it, it is for the requested key, and it outlasts the current one. An
-/// attacker on the path could replay an old one.
+/// Stores a new chain if peers will accept it, it is for the requested key, and it lasts as long as the current one. An attacker on
+/// the path could replay an old one.
 fn keep(lifecycle: &LifecycleService, certificates: &[CertificateDer], key: SpkiDigest) -> Result<(), IssuerError> {
-    let known = lifecycle.log.data_dir.certificates().map_err(RenewalError::from)?;
+    let known = lifecycle.log.data_dir.certificates()?.chain;
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
-    if root.0 != known.root || !follows(&leaf.0, known.chain.first().map(Vec::as_slice), key) {
+    let listed_root = lifecycle.membership.snapshot().roster.body().root_certificate;
+    let until = |der: &Vec<u8>| CertificateValidity::read(der).map(|life| life.until);
+    // On the day of its issue, the service sends the same leaf again, also with a new certificate of the issuing CA.
+    let has_newer_issuer = known.first().and_then(until) == until(&leaf.0)
+        && known.get(1).is_some_and(|before| *before != issuing.0 && until(before) <= until(&issuing.0));
+    let before = known.first().map(Vec::as_slice).filter(|_| !has_newer_issuer);
+    if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !follows(&leaf.0, before, key) {
         return Err(IssuerError::Useless);
     }
     let chain = [leaf, issuing].map(|one| rustls::pki_types::CertificateDer::from(one.0.clone()));
     judge(lifecycle, &chain)?;
-    lifecycle.log.data_dir.set_certificates(certificates).map_err(RenewalError::from)?;
+    lifecycle.log.data_dir.set_certificates(certificates)?;
+    lifecycle.renewal.new_certificate.notify_one();
     tracing::info!("the issuing desk gave a new certificate");
     Ok(())
 }
@@ -158,25 +242,27 @@ fn follows(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
 }
 
 #[derive(Debug, Error)]
-pub(super) enum IssuerError {
-    #[error("cannot connect: {0}")]
-    Unreachable(std::io::Error),
-    #[error("the configured address is invalid; expected HOST:PORT")]
-    Address,
-    #[error("the request timed out")]
-    Silent,
-    #[error("the response is truncated or too long")]
-    Cut,
-    #[error("the connection failed: {0}")]
-    Http(#[from] hyper::Error),
-    #[error("the request was rejected with status {0}")]
-    Refused(u16),
+enum IssuerError {
+    #[error(
+        "it is on the network `{0}`, which is not in [network] networks; set [certificate] desk to an address that this hub reaches"
+    )]
+    OtherNetwork(String),
+    #[error("it serves another consortium")]
+    OtherConsortium,
+    #[error("it reports \"{0}\"")]
+    NotReady(String),
+    #[error("the roster lists keys for this hub that it does not have; call the officers")]
+    ForeignKeys,
     #[error("the response is not a new certificate for this hub")]
     Useless,
+    #[error("cannot use its revocation list: {0}")]
+    List(RevocationError),
+    #[error("cannot use its roster: {0}")]
+    Roster(#[from] MembershipError),
     #[error(transparent)]
-    Codec(#[from] CodecError),
+    Call(#[from] DeskError),
     #[error(transparent)]
-    List(#[from] revocation::RevocationError),
+    DataDir(#[from] DataDirError),
     #[error(transparent)]
     Renewal(#[from] RenewalError),
 }
@@ -185,6 +271,18 @@ pub(super) enum IssuerError {
 mod tests {
     use super::*;
     use cresset_network::transport::fixture::{Consortium, hub_params};
+
+    #[test]
+    fn the_configuration_overrides_the_roster_and_its_network() {
+        let listed: Endpoint = "[2001:db8::1]:7480@testa".parse().unwrap();
+        let mut settings = DeskSettings { configured: None, network: HubNetworkConfig::default() };
+        assert_eq!(settings.address(None), None);
+        assert_eq!(settings.address(Some(&listed)).unwrap(), "[2001:db8::1]:7480");
+        assert!(matches!(settings.check_network(Some(&listed)), Err(IssuerError::OtherNetwork(_))));
+        settings.configured = Some("desk.example:80".to_owned());
+        assert_eq!(settings.address(Some(&listed)).unwrap(), "desk.example:80");
+        assert!(settings.check_network(Some(&listed)).is_ok());
+    }
 
     #[test]
     fn an_old_certificate_does_not_come_back() {

@@ -5,10 +5,12 @@
 
 pub mod certificate;
 pub mod connection_keys;
+pub mod desk_client;
+mod desk_probe;
 mod epoch;
 mod error;
 mod former;
-mod issuing_service;
+pub(crate) mod issuing_service;
 pub mod listing;
 pub mod request;
 mod retire;
@@ -22,6 +24,7 @@ use std::time::Duration;
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
+pub use desk_probe::DeskProbe;
 pub use error::RenewalError;
 pub use state::RenewalState;
 

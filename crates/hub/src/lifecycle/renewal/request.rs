@@ -76,8 +76,30 @@ pub fn certificate(
     hub: HubId,
     now: UnixSeconds,
 ) -> Result<RenewalRequest, KeyStoreError> {
+    sign_with_held_keys(keys, consortium, hub, now, &authentication_keys(keys)?)
+}
+
+/// A request that also verifies under a roster which this hub has not seen yet, and which may list its next keys.
+pub(super) fn proof_of_membership(lifecycle: &LifecycleService) -> Result<RenewalRequest, RenewalError> {
+    let mut authentication = authentication_keys(&*lifecycle.keys)?;
+    let snapshot = lifecycle.membership.snapshot();
+    let current = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
+    // A request has room for two keys, so leave out those that were replaced.
+    authentication.retain(|(_, key)| {
+        Some(key) == current || lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_none()
+    });
+    let log = &lifecycle.log;
+    Ok(sign_with_held_keys(&*lifecycle.keys, log.consortium, lifecycle.me, log.now(), &authentication)?)
+}
+
+fn sign_with_held_keys(
+    keys: &dyn KeyStore,
+    consortium: ConsortiumId,
+    hub: HubId,
+    now: UnixSeconds,
+    all_authentication: &[NamedPublicKey<MlDsa65PublicKey>],
+) -> Result<RenewalRequest, KeyStoreError> {
     let all_tls = tls_keys(keys)?;
-    let all_authentication = authentication_keys(keys)?;
     let (Some(tls), Some((authentication, _))) = (all_tls.first(), all_authentication.first()) else {
         return Err(KeyStoreError::NotFound { name: "tls or auth".into() });
     };

@@ -3,6 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::desk_probe::DeskProbe;
 
 /// State shared by the rotation task and the control API.
 #[derive(Debug, Default)]
@@ -14,9 +17,17 @@ pub struct RenewalState {
     pub(super) shown_until: AtomicU64,
     /// Counts changes of the connection keys, so that their users reload them.
     pub(super) key_changes: AtomicU64,
+    /// Signals that the data directory has a new certificate.
+    pub(crate) new_certificate: Notify,
+    pub(super) desk: Mutex<Option<DeskProbe>>,
 }
 
 impl RenewalState {
+    /// The last call to the issuing service. `None` if renewal is manual, or the first call has not ended.
+    pub fn desk(&self) -> Option<DeskProbe> {
+        self.desk.lock().clone()
+    }
+
     /// What the roster lists for this hub that it does not hold.
     pub fn foreign(&self) -> Vec<&'static str> {
         self.foreign.lock().clone()

@@ -1,0 +1,169 @@
+//! The HTTP client of the issuing service (`protocol-spec/05-membership.md` section 10). Callers verify every response.
+
+use std::time::Duration;
+
+use cresset_network::proxy::{self, Proxy, ProxyError};
+use cresset_protocol::codec;
+use cresset_protocol::ids::RosterVersion;
+use cresset_protocol::limits::{
+    CERTIFICATE_BYTES_MAX, CERTIFICATE_CHAIN_MAX, REVOCATION_LIST_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX,
+    ROSTER_FRAME_BYTES_MAX,
+};
+use cresset_protocol::membership::chain::RosterFile;
+use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::welcome::CertificateDer;
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::{Method, Request, StatusCode};
+use serde::Deserialize;
+use thiserror::Error;
+
+use crate::config::HubNetworkConfig;
+use crate::http::exchange;
+use crate::text::clean;
+
+/// The lifetime of a connection at the service.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The status is requested first, so this is how long it takes to notice a service that hangs.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+const STATUS_BYTES_MAX: usize = 16 << 10;
+/// All certificates up to the root, and the CBOR around them.
+const CERTIFICATES_BYTES_MAX: usize = CERTIFICATE_CHAIN_MAX * (CERTIFICATE_BYTES_MAX + 8);
+/// One roster version, with room for conflicting rosters.
+const VERSION_BYTES_MAX: usize = 8 * ROSTER_FRAME_BYTES_MAX;
+const MESSAGE_CHARS_MAX: usize = 240;
+
+/// Calls one issuing service, through the hub's proxy if it has one.
+#[derive(Debug)]
+pub struct DeskClient {
+    host: String,
+    port: u16,
+    proxy: Option<Proxy>,
+}
+
+/// `GET /v1/status`. It is unauthenticated, so it only decides what the hub asks for next.
+#[derive(Debug, Deserialize)]
+pub(super) struct DeskStatus {
+    pub(super) consortium: String,
+    pub(super) roster_version: u64,
+    pub(super) roster_digests: Vec<String>,
+    /// SHA-256 of the issuing CA's certificate, in hexadecimal.
+    pub(super) issuing_certificate: Option<String>,
+    /// Why the service can issue no certificate.
+    pub(super) problem: Option<String>,
+}
+
+impl DeskClient {
+    /// A client for `HOST:PORT`. A trailing `@NETWORK`, as the roster shows it, is ignored.
+    pub fn new(address: &str, network: &HubNetworkConfig) -> Result<Self, DeskError> {
+        let address = address.split_once('@').map_or(address, |(address, _)| address);
+        let (host, port) = address.rsplit_once(':').ok_or(DeskError::Address)?;
+        if host.is_empty() || host.contains('/') {
+            return Err(DeskError::Address);
+        }
+        let port = port.parse().map_err(|_| DeskError::Address)?;
+        Ok(Self { host: host.to_owned(), port, proxy: network.proxy()? })
+    }
+
+    /// Fetches the welcome bundle of the hub that signed the request.
+    pub async fn welcome(&self, request: &RenewalRequest) -> Result<Vec<u8>, DeskError> {
+        self.call(Method::POST, "/v1/welcome", request.to_bytes(), ROSTER_CHAIN_BYTES_MAX).await
+    }
+
+    /// `None` for a service older than 0.4.0, which has only certificates and the revocation list.
+    pub(super) async fn status(&self) -> Result<Option<DeskStatus>, DeskError> {
+        let call = tokio::time::timeout(STATUS_TIMEOUT, self.get("/v1/status", STATUS_BYTES_MAX));
+        let Some(body) = call.await.map_err(|_| DeskError::Timeout)?? else { return Ok(None) };
+        let status: DeskStatus = serde_json::from_slice(&body).map_err(|_| DeskError::InvalidResponse)?;
+        Ok(Some(DeskStatus { problem: status.problem.as_deref().map(printable), ..status }))
+    }
+
+    pub(super) async fn send_rosters(&self, rosters: Vec<SignedRoster>) -> Result<(), DeskError> {
+        self.call(Method::POST, "/v1/rosters", RosterFile { rosters }.to_bytes(), STATUS_BYTES_MAX).await.map(drop)
+    }
+
+    pub(super) async fn rosters(
+        &self,
+        version: RosterVersion,
+        request: &RenewalRequest,
+    ) -> Result<Vec<SignedRoster>, DeskError> {
+        let path = format!("/v1/rosters/{}", version.0);
+        let body = self.call(Method::POST, &path, request.to_bytes(), VERSION_BYTES_MAX).await?;
+        Ok(RosterFile::from_bytes(&body).map_err(|_| DeskError::InvalidResponse)?.rosters)
+    }
+
+    pub(super) async fn certificates(&self, request: &RenewalRequest) -> Result<Vec<CertificateDer>, DeskError> {
+        let body = self.call(Method::POST, "/v1/certificate", request.to_bytes(), CERTIFICATES_BYTES_MAX).await?;
+        codec::decode(&body, CERTIFICATES_BYTES_MAX).map_err(|_| DeskError::InvalidResponse)
+    }
+
+    /// `None` if a service older than 0.4.0 has no list.
+    pub(super) async fn revocation_list(&self) -> Result<Option<Vec<u8>>, DeskError> {
+        self.get("/v1/crl", REVOCATION_LIST_BYTES_MAX).await
+    }
+
+    async fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DeskError> {
+        match self.call(Method::GET, path, Vec::new(), bytes_max).await {
+            Err(DeskError::NotFound) => Ok(None),
+            response => response.map(Some),
+        }
+    }
+
+    async fn call(&self, method: Method, path: &str, body: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, DeskError> {
+        let authority = format!("{}:{}", self.host, self.port);
+        let request = Request::builder().method(method).uri(path).header(hyper::header::HOST, authority);
+        let request = request.body(Full::new(Bytes::from(body))).map_err(|_| DeskError::Address)?;
+        let stream =
+            proxy::connect(self.proxy.as_ref(), &self.host, self.port).await.map_err(DeskError::Unreachable)?;
+        let response = tokio::time::timeout(CALL_TIMEOUT, exchange(stream, request, bytes_max)).await;
+        match response.map_err(|_| DeskError::Timeout)?.map_err(DeskError::Http)? {
+            None => Err(DeskError::InvalidResponse),
+            Some((StatusCode::OK, body)) => Ok(body.into()),
+            Some((StatusCode::NOT_FOUND, _)) => Err(DeskError::NotFound),
+            Some((status, body)) => Err(DeskError::Rejected {
+                status: status.as_u16(),
+                message: printable(&String::from_utf8_lossy(&body)),
+            }),
+        }
+    }
+}
+
+/// Shortens the service's text and escapes control characters, since anybody on the path can forge it.
+fn printable(text: &str) -> String {
+    clean(&text.chars().take(MESSAGE_CHARS_MAX).collect::<String>())
+}
+
+/// Why a call to the issuing service failed.
+#[derive(Debug, Error)]
+pub enum DeskError {
+    /// The address does not parse.
+    #[error("the address is invalid; expected HOST:PORT")]
+    Address,
+    /// The proxy settings are invalid.
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
+    /// No connection was made.
+    #[error("cannot connect: {0}")]
+    Unreachable(std::io::Error),
+    /// The connection broke.
+    #[error("the connection failed: {0}")]
+    Http(hyper::Error),
+    /// No response came in time.
+    #[error("the request timed out")]
+    Timeout,
+    /// The response cannot be used.
+    #[error("the response is malformed, truncated or too long")]
+    InvalidResponse,
+    /// The server does not have the route.
+    #[error("the server is not an issuing service of version 0.4.0 or later")]
+    NotFound,
+    /// The service refused.
+    #[error("the request was rejected with status {status}: \"{message}\"")]
+    Rejected {
+        /// The HTTP status.
+        status: u16,
+        /// The service's explanation.
+        message: String,
+    },
+}

@@ -1,0 +1,85 @@
+//! `cresset enrol finish`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::{CommandError, Output, Table, files};
+use cresset_cli::FileKind;
+use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, WelcomeReport, finish};
+use cresset_hub::lifecycle::renewal::desk_client::DeskClient;
+use cresset_hub::lifecycle::renewal::request::certificate;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::text::time;
+use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet};
+use cresset_token::KeyStore;
+
+use super::request::known_consortium;
+use crate::cli::error::{NodeCommandResult, NodeError};
+use crate::config::Config;
+use crate::{key_stores, storage};
+
+const RUNNING: &str = "The running hub uses them, and passes the roster on.";
+const STOPPED: &str = "Next: `cresset doctor`, then `systemctl enable --now cresset` or `cresset run`.";
+
+#[derive(Debug, Args)]
+pub(crate) struct EnrolFinishArguments {
+    /// Packet or welcome file from the issuing CA.
+    #[arg(required_unless_present = "desk")]
+    welcome: Option<PathBuf>,
+    /// Fetch the welcome bundle from the issuing service at this address.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "welcome")]
+    desk: Option<String>,
+}
+
+pub(super) fn run(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
+    let home = DataDir::on(&storage::for_reading(&config.hub)?, &config.hub);
+    known_consortium(&home)?;
+    let (bundle, keys) = match &arguments.welcome {
+        Some(path) => (read(path)?, None),
+        None => {
+            let keys = key_stores::open(config)?;
+            (fetch(config, &home, &*keys, arguments.desk.as_deref().unwrap_or_default())?, Some(keys))
+        }
+    };
+    // A running hub would not notice a roster that is only written to its files.
+    let hub = ControlClient::new(&config.api.socket);
+    match hub.upload::<WelcomeReport>("/v1/welcome", QueryStringBuilder::default(), bundle.clone()) {
+        Err(ClientError::Unreachable { .. }) => {}
+        report => return Ok(output.finish(&report?, |report| text(report, RUNNING))?),
+    }
+    let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
+    let keys = keys.map_or_else(|| key_stores::open(config), Ok)?;
+    let now = system_clock()();
+    let roster = finish(&home, &*keys, &bundle, now, WelcomePurpose::Enrolment)?;
+    Ok(output.finish(&WelcomeReport::new(&home, &roster, now)?, |report| text(report, STOPPED))?)
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
+    let bytes = files::read(path, PACKET_BYTES_MAX)?;
+    let wanted = FileKind::Welcome;
+    let fits = Packet::has_header(&bytes) || wanted.fits(&bytes);
+    match FileKind::of(&bytes) {
+        Some(found) if !fits => Err(CommandError::WrongFile { path: path.to_owned(), found, wanted }),
+        _ => Ok(bytes),
+    }
+}
+
+fn fetch(config: &Config, home: &DataDir, keys: &dyn KeyStore, address: &str) -> Result<Vec<u8>, NodeError> {
+    let failed = |source| NodeError::Desk { address: address.to_owned(), source };
+    let client = DeskClient::new(address, &config.hub.network).map_err(failed)?;
+    let request = certificate(keys, home.consortium()?, home.manifest()?.value().hub, system_clock()())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(NodeError::Runtime)?;
+    runtime.block_on(client.welcome(&request)).map_err(failed)
+}
+
+fn text(report: &WelcomeReport, next: &str) -> String {
+    let mut table = Table::new(2);
+    table.row(["consortium", &report.consortium]);
+    table.row(["roster", &format!("version {}, until {}", report.roster_version, time(report.roster_expires))]);
+    table.row(["hubs", &format!("{} active", report.hubs)]);
+    table.row(["recovery", &format!("the roster lists the key {}", report.recovery_key_fingerprint)]);
+    report.warnings.iter().for_each(|warning| table.row(["warning", warning]));
+    format!("Enrolled: roster, keys and certificate fit together.\n{}\n{next}\n", table.render())
+}

@@ -1,0 +1,71 @@
+//! Keeps the offline recovery file and the roster's recovery key in agreement.
+
+use std::path::Path;
+
+use cresset_api::Output;
+use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::lifecycle::enrol::recovery::{self, fingerprint};
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::signing::EncryptionPublicKey;
+use serde::Serialize;
+
+use crate::cli::error::{NodeCommandResult, NodeError};
+use crate::config::Config;
+use crate::storage;
+
+#[derive(Serialize)]
+struct RecoveryKeyReport {
+    fingerprint: String,
+}
+
+/// The recovery key for a request, and whether the file at `path` has it. A repeated request keeps the key, because the officers may
+/// approve either request.
+pub(super) fn choose(
+    home: &DataDir,
+    path: &Path,
+    replace: bool,
+    now: UnixSeconds,
+) -> Result<(EncryptionPublicKey, bool), NodeError> {
+    if let Some(key) = listed(home, now)? {
+        return if replace { Err(NodeError::RecoveryKeyKept("the roster lists it already")) } else { Ok((key, false)) };
+    }
+    if replace && path.exists() {
+        return Err(NodeError::RecoveryKeyKept("--recovery-key-out names an existing file; choose a new path"));
+    }
+    match home.requested_recovery_key()?.filter(|_| !replace) {
+        Some(key) if path.exists() => compare(path, &key).map(|()| (key, true)),
+        Some(key) => Ok((key, false)),
+        None => Ok((recovery::read_or_create(path).map_err(EnrolError::from)?.public().clone(), true)),
+    }
+}
+
+/// `cresset enrol check-recovery-key`.
+pub(super) fn check(config: &Config, path: &Path, output: Output) -> NodeCommandResult {
+    let home = DataDir::on(&storage::for_reading(&config.hub)?, &config.hub);
+    let key = listed(&home, system_clock()())?.ok_or(NodeError::NotEnrolled)?;
+    compare(path, &key)?;
+    Ok(output.finish(&RecoveryKeyReport { fingerprint: fingerprint(&key) }, |report| {
+        format!("The file has the recovery key that the roster lists: {}\n", report.fingerprint)
+    })?)
+}
+
+fn compare(path: &Path, expected: &EncryptionPublicKey) -> Result<(), NodeError> {
+    let file = recovery::read(path).map_err(NodeError::UnreadableRecoveryFile)?;
+    let found = file.pair.public();
+    if found != expected {
+        return Err(EnrolError::OtherRecoveryKey { expected: fingerprint(expected), found: fingerprint(found) }.into());
+    }
+    file.manifest.map(drop).ok_or_else(|| NodeError::RecoveryFile(path.to_owned()))
+}
+
+/// The key that the roster lists for this hub; `None` before enrolment.
+fn listed(home: &DataDir, now: UnixSeconds) -> Result<Option<EncryptionPublicKey>, DataDirError> {
+    let roster = match home.chain(now, &Verifier) {
+        Err(DataDirError::Missing { .. }) => return Ok(None),
+        chain => chain?.effective(),
+    };
+    Ok(roster.hub(&home.manifest()?.value().hub).map(|hub| hub.recovery_key.clone()))
+}

@@ -1,0 +1,168 @@
+//! `cresset enrol request`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use cresset_api::{Output, Table, files};
+use cresset_cli::FileKind;
+use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, country, designation};
+use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::roster::Endpoint;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
+
+use super::{recovery_key, token};
+use crate::cli::error::{NodeCommandResult, NodeError};
+use crate::cli::init;
+use crate::config::Config;
+use crate::{key_stores, storage};
+
+/// Maximum size of the legal act that designates a hub.
+const EVIDENCE_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug, Args)]
+pub(crate) struct EnrolRequestArguments {
+    /// Consortium id from an officer, or a file that contains it. Not needed after `cresset init`.
+    #[arg(long, value_name = "ID")]
+    pub(crate) consortium: Option<String>,
+    /// Two-letter country code of the Member State, such as AT.
+    #[arg(long)]
+    pub(crate) country: String,
+    /// Country whose law applies to relaying [default: --country].
+    #[arg(long, value_name = "COUNTRY")]
+    pub(crate) jurisdiction: Option<String>,
+    /// DNS name of the hub.
+    #[arg(long)]
+    pub(crate) domain: String,
+    /// Address at which other hubs reach this one; repeatable. NETWORK defaults to `internet`.
+    #[arg(long, value_name = "HOST:PORT[@NETWORK]")]
+    pub(crate) endpoint: Vec<Endpoint>,
+    /// The legal act that designates the hub. Only its SHA-256 digest is sent.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) evidence: PathBuf,
+    /// Where to write the recovery key. Keep that file offline; the hub does not need it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) recovery_key_out: PathBuf,
+    /// Create a new recovery key, because that of an earlier request is lost or exposed. Only before enrolment.
+    #[arg(long)]
+    pub(crate) replace_recovery_key: bool,
+    /// File with the SO PIN for an empty token, which is initialised if no token has the configured label. Without it you are asked.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) so_pin_file: Option<PathBuf>,
+    /// The consortium's roster file, to check the request against it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) founding: Option<PathBuf>,
+    /// Where to write the request.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+}
+
+#[derive(Debug, Serialize)]
+struct EnrolRequestReport {
+    request: String,
+    digest: String,
+    hub: String,
+    domain: String,
+    country: String,
+    log: String,
+    log_id: String,
+    consortium: String,
+    recovery_key: Option<String>,
+    recovery_key_fingerprint: String,
+}
+
+pub(super) fn run(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> NodeCommandResult {
+    let now = system_clock()();
+    if let Some(text) = &arguments.consortium {
+        init::create_data_dir(config, &init::consortium(text)?)?;
+    }
+    let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
+    let consortium = known_consortium(&home)?;
+    // Validate all arguments before creating any key.
+    Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
+    let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
+    let (country, jurisdiction) = (country(&arguments.country)?, country(jurisdiction)?);
+    let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
+    let read = |path: &PathBuf| files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster);
+    let founding = arguments.founding.as_ref().map(read).transpose()?;
+    let roster = founding.map(|bytes| current_roster(&consortium, &bytes, now)).transpose()?;
+
+    // A hub that has made a request has its keys somewhere, and an empty token would only hide that they are missing.
+    let is_new = matches!(home.manifest(), Err(DataDirError::Missing { .. }));
+    let initialised =
+        if is_new { token::initialise(&config.hub.keys, arguments.so_pin_file.as_deref())? } else { None };
+    let keys = initialised.map_or_else(|| key_stores::open(config), Ok)?;
+    let (recovery_key, is_in_file) =
+        recovery_key::choose(&home, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
+    let domain = arguments.domain.clone();
+    let endpoints = arguments.endpoint.clone();
+    let order = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
+    let (request, checked) = requests::make(&home, &*keys, order, now)?;
+    if let Some(roster) = roster.filter(|roster| roster.hub(&checked.body().hub).is_none()) {
+        checked.check_against(&roster).map_err(EnrolError::from)?;
+    }
+    if is_in_file {
+        let held = home.encryption_keys(&*keys, &wrapping_key()?)?;
+        let software_keys = home.software_keys().snapshot(system_clock()())?;
+        recovery::complete(&arguments.recovery_key_out, &held, &home.manifest()?, software_keys.as_ref())
+            .map_err(EnrolError::from)?;
+        home.set_requested_recovery_key(&checked.body().recovery_key)?;
+    }
+    files::write(&arguments.out, &request.to_bytes())?;
+    let recovery_file = arguments.recovery_key_out.display().to_string();
+    let answer = EnrolRequestReport {
+        request: arguments.out.display().to_string(),
+        digest: HEXLOWER.encode(checked.digest()),
+        hub: checked.body().hub.to_string(),
+        domain: checked.body().domain.clone(),
+        country: country.to_string(),
+        log: checked.manifest().origin.as_str().to_owned(),
+        log_id: checked.log_id().to_string(),
+        consortium: consortium.to_string(),
+        recovery_key: is_in_file.then_some(recovery_file),
+        recovery_key_fingerprint: recovery::fingerprint(&checked.body().recovery_key),
+    };
+    Ok(output.finish(&answer, requested)?)
+}
+
+pub(super) fn known_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
+    home.consortium().map_err(|error| match error {
+        DataDirError::Missing { .. } => NodeError::NotInitialised,
+        error => error.into(),
+    })
+}
+
+fn current_roster(id: &ConsortiumId, bytes: &[u8], now: UnixSeconds) -> Result<Arc<VerifiedRoster>, EnrolError> {
+    Ok(RosterChain::verify_file(id, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
+}
+
+fn requested(answer: &EnrolRequestReport) -> String {
+    let mut table = Table::new(2);
+    table.row(["request", &answer.request]);
+    table.row(["digest", &answer.digest]);
+    table.row(["country", &cresset_cli::country::describe(&answer.country)]);
+    table.row(["hub id", &answer.hub]);
+    table.row(["log", &format!("{} ({})", answer.log, answer.log_id)]);
+    table.row(["consortium", &answer.consortium]);
+    let recovery = match &answer.recovery_key {
+        Some(path) => format!("{path}: take it offline now, in two places; this hub does not need it"),
+        None => "unchanged: keep the file of the earlier request".to_owned(),
+    };
+    table.row(["recovery key", &recovery]);
+    table.row(["its fingerprint", &answer.recovery_key_fingerprint]);
+    format!(
+        "Enrolment request of {}, valid for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest \
+         over a second channel.\nWhen they have signed: `cresset enrol finish --desk HOST:PORT`, or `cresset enrol finish FILE`.\n",
+        answer.domain,
+        table.render()
+    )
+}
