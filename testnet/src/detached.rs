@@ -20,7 +20,7 @@ pub(crate) enum DetachedHubAction {
     Stop,
     /// Kill the hub with SIGKILL, as in a crash.
     Kill,
-    /// Start the hub, and wait until it responds.
+    /// Start the hub (and the issuing service, if it is stopped), and wait until it responds.
     Start,
     /// Restart the hub.
     Restart,
@@ -45,10 +45,10 @@ pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -
     match action {
         DetachedHubAction::Stop => end(&mut site, Signal::TERM)?,
         DetachedHubAction::Kill => end(&mut site, Signal::KILL)?,
-        DetachedHubAction::Start => start(&topology, &mut site)?,
+        DetachedHubAction::Start => start(&mut topology, &mut site)?,
         DetachedHubAction::Restart => {
             end(&mut site, Signal::TERM)?;
-            start(&topology, &mut site)?;
+            start(&mut topology, &mut site)?;
         }
         DetachedHubAction::Configure { toml } => {
             site.append_config(toml)?;
@@ -84,12 +84,16 @@ pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> 
     Ok(())
 }
 
-/// Stops every hub, and removes the network unless it is to be kept.
+/// Stops every hub and the issuing service, and removes the network unless it is to be kept.
 pub(crate) fn down(directory: &Path, keep: bool) -> Result<()> {
     let mut topology = Topology::load(&absolute(directory)?)?;
     for site in topology.hubs.iter_mut().filter(|site| site.pid.is_some()) {
         end(site, Signal::TERM)?;
         println!("{} stopped.", site.name);
+    }
+    if let Some(desk) = desk_process(&topology) {
+        kill_process(desk, Signal::TERM)?;
+        eventually("the issuing service to end", STOP_DEADLINE, || Ok(has_ended(desk).then_some(())))?;
     }
     topology.save()?;
     if !keep {
@@ -115,10 +119,15 @@ pub(crate) fn status(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn start(topology: &Topology, site: &mut HubSite) -> Result<()> {
+fn start(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
     ensure!(process_of(site).is_none(), "{} is already running", site.name);
     // The hub's configuration names its token.
     let programs = Programs::with_keys_in_files()?;
+    if let (Some(port), Some(consortium), None) = (topology.desk_port, &topology.consortium, desk_process(topology)) {
+        let desk = founding::open_desk(&programs, topology, consortium, port, DaemonLifetime::Detached)?;
+        topology.desk_pid = Some(desk.detach());
+        topology.save()?;
+    }
     let alone = Topology { hubs: vec![site.clone()], ..topology.clone() };
     site.pid = Network::start(&programs, &alone, DaemonLifetime::Detached)?.detach().pop().flatten();
     Ok(())
@@ -134,12 +143,19 @@ fn end(site: &mut HubSite, signal: Signal) -> Result<()> {
     Ok(())
 }
 
-/// Finds the hub's process. Checks its command line, because process ids are reused.
 fn process_of(site: &HubSite) -> Option<Pid> {
-    let pid = site.pid?;
+    process_with(site.pid?, &site.config())
+}
+
+fn desk_process(topology: &Topology) -> Option<Pid> {
+    process_with(topology.desk_pid?, &founding::keyholder(&topology.issuing_authority))
+}
+
+/// The process, if its command line names this configuration. Process ids are reused.
+fn process_with(pid: u32, config: &Path) -> Option<Pid> {
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let is_hub = String::from_utf8_lossy(&line).split('\0').any(|argument| Path::new(argument) == site.config());
-    Pid::from_raw(i32::try_from(pid).ok()?).filter(|_| is_hub)
+    let is_ours = String::from_utf8_lossy(&line).split('\0').any(|argument| Path::new(argument) == config);
+    Pid::from_raw(i32::try_from(pid).ok()?).filter(|_| is_ours)
 }
 
 /// Ports and file locks are free only when the last thread has ended. A zombie that nobody reaps holds none.

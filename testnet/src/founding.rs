@@ -11,7 +11,7 @@ use crate::hub::Hub;
 use crate::process::{Daemon, DaemonLifetime, Programs, run};
 use crate::story::StepReporter;
 use crate::token;
-use crate::topology::{HubSite, Topology, keystore_toml};
+use crate::topology::{HubSite, NETWORK, Topology, keystore_toml};
 
 /// Name of every test consortium.
 const NAME: &str = "Demonstration consortium";
@@ -157,26 +157,21 @@ pub(crate) fn revoke(
     Ok(office.ceremony_directory().join("issuing.crl"))
 }
 
-/// Starts the issuing service, which follows the roster installed by [`show_desk`].
-pub(crate) fn open_desk(programs: &Programs, topology: &Topology, consortium: &str, port: u16) -> Result<Daemon> {
+/// Starts the issuing service, which gets roster versions after the first from the hubs.
+pub(crate) fn open_desk(
+    programs: &Programs,
+    topology: &Topology,
+    consortium: &str,
+    port: u16,
+    lifetime: DaemonLifetime,
+) -> Result<Daemon> {
     let office = TestPkiAdmin { programs, topology };
-    let mut command = programs.daemon_command("cresset-pki", DaemonLifetime::Story);
+    let mut command = programs.daemon_command("cresset-pki", lifetime);
     command.arg("desk").arg("--issuing").arg(keyholder(&topology.issuing_authority));
-    command.arg("--ceremony").arg(office.ceremony_directory()).arg("--roster").arg(desk_roster(topology));
+    command.arg("--ceremony").arg(office.ceremony_directory()).arg("--roster").arg(office.roster(1));
     command.args(["--consortium", consortium, "--listen", &format!("127.0.0.1:{port}")]);
     token::with_token(&mut command, &token::configuration_file(&topology.issuing_authority));
-    Daemon::start(&mut command, &topology.issuing_authority.join("desk.log"))
-}
-
-/// Installs a newer roster for the issuing service.
-pub(crate) fn show_desk(topology: &Topology, chain: &Path) -> Result<()> {
-    let beside = desk_roster(topology).with_extension("new");
-    std::fs::copy(chain, &beside)?;
-    std::fs::rename(&beside, desk_roster(topology)).context("cannot install the issuing service's roster")
-}
-
-fn desk_roster(topology: &Topology) -> PathBuf {
-    topology.issuing_authority.join("roster.cbor")
+    Daemon::start_listening(&mut command, &topology.issuing_authority.join("desk.log"), port)
 }
 
 /// The officers' side, with all their tokens on this machine.
@@ -318,6 +313,9 @@ impl TestPkiAdmin<'_> {
         }
         if let Some(group) = group {
             next.arg("--group").arg(format!("{}={}", group.name, group.members.join(",")));
+        }
+        if let Some(port) = self.topology.desk_port {
+            next.arg("--desk").arg(format!("127.0.0.1:{port}@{NETWORK}"));
         }
         let written = run(self.with_chain(&mut next, 0, consortium), &[0])?;
 

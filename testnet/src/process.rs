@@ -180,6 +180,19 @@ impl Daemon {
         Ok(Self { child })
     }
 
+    /// Like [`Self::start`], and waits until the daemon listens on a loopback port.
+    pub(crate) fn start_listening(command: &mut Command, log: &Path, port: u16) -> Result<Self> {
+        let mut daemon = Self::start(command, log)?;
+        eventually("the daemon to listen", COMMAND_DEADLINE, || {
+            let is_listening = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+            Ok((is_listening || daemon.ended()?.is_some()).then_some(()))
+        })?;
+        if let Some(status) = daemon.ended()? {
+            bail!("the daemon ended with {status}; see {}", log.display());
+        }
+        Ok(daemon)
+    }
+
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }

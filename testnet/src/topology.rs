@@ -44,7 +44,7 @@ pub(crate) const COUNTRIES: [(&str, &str); 27] = [
 /// Hubs that one test network may have.
 pub(crate) const HUBS_MAX: usize = COUNTRIES.len();
 /// Label of the network that all hubs are on, unless a scenario divides them.
-const NETWORK: &str = "loopback";
+pub(crate) const NETWORK: &str = "loopback";
 /// Names the PostgreSQL servers that every hub is to use, as HOST:PORT separated by commas.
 const POSTGRES_VARIABLE: &str = "CRESSET_TESTNET_POSTGRES";
 /// PIN of every token of a test network: demonstrations only.
@@ -65,6 +65,10 @@ pub(crate) struct Topology {
     pub(crate) issuing_authority: PathBuf,
     /// Consortium id, once founded.
     pub(crate) consortium: Option<String>,
+    /// Port of the issuing service, if the roster names one.
+    pub(crate) desk_port: Option<u16>,
+    /// Process id of the issuing service, if it was left running.
+    pub(crate) desk_pid: Option<u32>,
 }
 
 /// One hub of a test network.
@@ -146,6 +150,8 @@ impl Topology {
             root_authority: root.join("root-authority"),
             issuing_authority: root.join("issuing-authority"),
             consortium: None,
+            desk_port: None,
+            desk_pid: None,
         };
         for directory in topology.officers.iter().chain([&topology.root_authority, &topology.issuing_authority]) {
             make_token_folder(directory)?;

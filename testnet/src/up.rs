@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use cresset_test_support::ports;
 
 use crate::accounts::Account;
 use crate::founding::{self, GroupPlan};
@@ -59,6 +60,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     } else {
         Topology::of_countries(&root, &countries, OFFICERS)?
     };
+    let desk_port = ports::take()?;
+    topology.desk_port = Some(desk_port);
     programs.clock = options.month.then(|| month::clock(&topology.root)).transpose()?;
     let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
@@ -72,6 +75,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         site.console_port = Some(site.add_console()?);
     }
 
+    let desk = founding::open_desk(&programs, &topology, &founded.consortium, desk_port, DaemonLifetime::Detached)?;
+    topology.desk_pid = Some(desk.pid());
     let mut running = topology.clone();
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Detached)?;
@@ -104,6 +109,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     running.save()?;
     network.detach();
+    desk.detach();
 
     if options.json {
         println!("{:#}", description::of_network(&running, &options.group, &group_uuid));

@@ -113,14 +113,14 @@ impl<'a> RenewalScenario<'a> {
     fn open(programs: &'a Programs, topology: &'a Topology, founded: &'a FoundedConsortiumIds) -> Result<Self> {
         let port = ports::take()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
-        founding::show_desk(topology, &founding::roster_file(topology, 1))?;
         office.open_desk()?;
         topology.hubs.iter().try_for_each(|site| name_desk(site, port))?;
         Ok(office)
     }
 
     fn open_desk(&mut self) -> Result<()> {
-        self.desk = Some(founding::open_desk(self.programs, self.topology, self.consortium, self.port)?);
+        self.desk =
+            Some(founding::open_desk(self.programs, self.topology, self.consortium, self.port, DaemonLifetime::Story)?);
         Ok(())
     }
 
