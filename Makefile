@@ -80,7 +80,7 @@ test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tes
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
 
 test-system: build softtoken ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/setup $(TEST_PACKAGES) postgresql chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
+	@./.ci/setup $(TEST_PACKAGES) postgresql squid chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
 	  $$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
 	@./.ci/suricata
 	@$(WITH_TOKEN) ./.ci/test-system

@@ -13,9 +13,9 @@ use crate::full_size;
 use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    attachments, desk, disk_loss, early_warning, files, first_light, fork, formats, large, matching, members, national,
-    policy, policy_examples, renewal, restore, restrictions, ring, standing, token_faults, transfer_ring, transfers,
-    upgrade, withdrawal,
+    attachments, desk, disk_loss, early_warning, files, firewalls, first_light, fork, formats, large, matching,
+    members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing, token_faults,
+    transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
@@ -190,6 +190,8 @@ enum Scenario {
     Large,
     /// Operators handle delayed publishes, plan approvals, open questions and the review queue.
     Desk,
+    /// Two hubs that only dial, one of them through Squid, exchange TLP:RED and an attachment through a carrier.
+    Firewalls,
     /// Ordinary files at two hubs: a feed directory, the operator's label, and an event that turns TLP:RED.
     Files,
     /// A large file survives crashes of both hubs, works with curl and tus, and is unreadable after withdrawal.
@@ -262,6 +264,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Restrictions, dir, keep, .. } => {
             in_directory(dir, "restrictions", keep, restrictions::run)
+        }
+        Command::Scenario { scenario: Scenario::Firewalls, dir, keep, .. } => {
+            in_directory(dir, "firewalls", keep, firewalls::run)
         }
         Command::Scenario { scenario: Scenario::EarlyWarning, dir, keep, .. } => {
             in_directory(dir, "early-warning", keep, early_warning::run)

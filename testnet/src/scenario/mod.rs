@@ -5,6 +5,7 @@ pub(crate) mod desk;
 pub(crate) mod disk_loss;
 pub(crate) mod early_warning;
 pub(crate) mod files;
+pub(crate) mod firewalls;
 pub(crate) mod first_light;
 pub(crate) mod fork;
 pub(crate) mod formats;

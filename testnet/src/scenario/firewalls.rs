@@ -1,0 +1,155 @@
+//! Two hubs that only dial, one of them through Squid, exchange TLP:RED and attachments through a carrier.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cresset_test_support::ports;
+use serde_json::{Value, json};
+
+use crate::attachment::{SparseTestFile, wait_for_manifest};
+use crate::eventually::eventually;
+use crate::hub::NOT_FOUND;
+use crate::network::Network;
+use crate::process::{Daemon, DaemonLifetime, Programs, command_killed_with_parent, run as run_program};
+use crate::skip::skip;
+use crate::story::StepReporter;
+use crate::topology::{HubSite, Topology};
+use crate::{fixture, founding};
+
+const AUSTRIA: usize = 0;
+const LUXEMBOURG: usize = 1;
+const CARRIER: usize = 2;
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+const DEADLINE: Duration = Duration::from_secs(120);
+const SQUID: &str = "/usr/sbin/squid";
+
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    if !Path::new(SQUID).is_file() {
+        return skip("scenario firewalls", "Squid", "squid");
+    }
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let story = StepReporter::new();
+    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let austria = &topology.hubs[AUSTRIA];
+    let luxembourg = &topology.hubs[LUXEMBOURG];
+    let carrier = &topology.hubs[CARRIER];
+    let port = ports::take()?;
+    let squid = start_squid(directory, port, carrier.port)?;
+    let credentials = austria.directory.join("proxy.credentials");
+    std::fs::write(&credentials, "hub:wrong\n")?;
+    only_dial(
+        austria,
+        &format!("proxy = \"http://127.0.0.1:{port}\"\nproxy_credentials_file = \"proxy.credentials\""),
+    )?;
+    only_dial(luxembourg, "")?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
+
+    story.step("Squid rejects Austria's password, then allows only Estonia's port", || {
+        wait_for_log(austria, "credentials rejected (407)")?;
+        ensure!(network.hub(AUSTRIA).status()?.peers == 0, "Austria went round its proxy");
+        std::fs::write(&credentials, "hub:secret\n")?;
+        wait_for_log(austria, "access denied (403)")?;
+        network
+            .wait(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
+    })?;
+    let alert = story.step("A TLP:RED alert for Luxembourg has no path", || {
+        let alert = send_alert(&network)?;
+        network.hub(LUXEMBOURG).run(&["alert", "show", &alert], &[NOT_FOUND])?;
+        ensure!(wait_for_log(austria, "access denied (403)")? == 1, "the log repeats a cause");
+        Ok(alert)
+    })?;
+    story.step("The officers make Estonia a carrier, and the alert arrives", || {
+        let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
+        network.hub(CARRIER).import_roster(&roster)?;
+        network.wait_until_connected()?;
+        alert_arrives(&mut network, &alert)
+    })?;
+    story.step("A TLP:RED event reaches Luxembourg alone", || {
+        let (uuid, mut event) = fixture::small("carried");
+        event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
+        let file = directory.join("red.json");
+        std::fs::write(&file, event.to_string())?;
+        network.hub(AUSTRIA).publish(&file, &["--to", "LU"])?;
+        network.wait(LUXEMBOURG, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+        ensure!(network.hub(CARRIER).show(&uuid)?.is_none(), "the carrier has the event");
+        Ok(())
+    })?;
+    story.step("Luxembourg fetches an attachment from Austria", || {
+        let capture = SparseTestFile::write(directory.join("capture.bin"), 4)?;
+        let id = capture.add(network.hub(AUSTRIA), "LU")?;
+        wait_for_manifest(&mut network, LUXEMBOURG, &id)?;
+        let copy = directory.join("copy.bin");
+        run_program(network.hub(LUXEMBOURG).command(&["attachment", "get", &id, "--out"]).arg(&copy), &[0])?;
+        capture.check_copy(&copy)
+    })?;
+    story.step("An alert that is sent while the carrier is down arrives after its restart", || {
+        network.kill(CARRIER)?;
+        let alert = send_alert(&network)?;
+        network.restart(CARRIER)?;
+        alert_arrives(&mut network, &alert)
+    })?;
+    network.stop_all()?;
+    squid.stop()
+}
+
+/// Removes a hub's listener, and adds `settings` to its `[network]`.
+fn only_dial(site: &HubSite, settings: &str) -> Result<()> {
+    let config = std::fs::read_to_string(site.config())?;
+    let listen = format!("listen = [\"{}:{}\"]", site.address(), site.port);
+    ensure!(config.contains(&listen), "{} has no listener", site.name);
+    Ok(std::fs::write(site.config(), config.replace(&listen, &format!("listen = []\n{settings}")))?)
+}
+
+/// Started by root, Squid changes to a user who cannot open the test's files. It therefore gets none, and `sed` checks the password.
+fn start_squid(directory: &Path, port: u16, allowed_port: u16) -> Result<Daemon> {
+    let config = directory.join("squid.conf");
+    let text = format!(
+        "http_port 127.0.0.1:{port}
+udp_incoming_address 127.0.0.1
+visible_hostname proxy.invalid
+pid_filename none
+access_log none
+cache_log /dev/null
+pinger_enable off
+max_filedescriptors 256
+shutdown_lifetime 0 seconds
+auth_param basic program /bin/sed -u -e s/^hub.secret$/OK/ -e t -e s/.*/ERR/
+acl users proxy_auth REQUIRED
+acl hub_address dst -n 127.0.0.1
+acl hub_port port {allowed_port}
+http_access deny !users
+http_access allow CONNECT hub_address hub_port
+http_access deny all
+"
+    );
+    std::fs::write(&config, text)?;
+    let mut command = command_killed_with_parent(Path::new(SQUID));
+    command.args(["-N", "-d", "1", "-n", &format!("cresset{port}"), "-f"]).arg(&config);
+    let squid = Daemon::start(&mut command, &directory.join("squid.log"))?;
+    eventually("Squid to listen", DEADLINE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
+    Ok(squid)
+}
+
+/// Waits until a hub's service log has `text`, and returns how often.
+fn wait_for_log(site: &HubSite, text: &str) -> Result<usize> {
+    eventually(&format!("`{text}` in the log of {}", site.name), DEADLINE, || {
+        let count = std::fs::read_to_string(site.log())?.matches(text).count();
+        Ok((count > 0).then_some(count))
+    })
+}
+
+fn send_alert(network: &Network<'_>) -> Result<String> {
+    let arguments = "alert send --title Intrusion --severity high --label red --to LU --aware-at 20m";
+    let sent: Value = network.hub(AUSTRIA).ask(&Vec::from_iter(arguments.split(' ')))?;
+    sent["id"].as_str().map(str::to_owned).context("the alert has no id")
+}
+
+fn alert_arrives(network: &mut Network<'_>, alert: &str) -> Result<()> {
+    let show = ["alert", "show", alert];
+    network.wait(LUXEMBOURG, "the alert", DEADLINE, |hub| hub.run(&show, &[0]).map(Some))?;
+    network.hub(CARRIER).run(&show, &[NOT_FOUND]).map(drop)
+}
