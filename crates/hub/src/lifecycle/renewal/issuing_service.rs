@@ -28,7 +28,7 @@ use crate::membership::portions::portions;
 use crate::membership::revocation::{self, RevocationError};
 use crate::state::data_dir::DataDirError;
 
-const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Short even after months of failures, because the hub may be cut off until the service returns.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const PROBE_SECONDS: u64 = 86_400;
