@@ -14,8 +14,8 @@ use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     attachments, desk, disk_loss, early_warning, files, firewalls, first_light, fork, formats, large, matching,
-    members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing, token_faults,
-    transfer_ring, transfers, upgrade, withdrawal,
+    members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing, ten_years,
+    token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
@@ -172,6 +172,8 @@ enum Scenario {
     PolicyExamples,
     /// A hub changes its log keys, encryption key and certificate while it publishes.
     Renewal,
+    /// Ten years on a shifted clock, with rotations, a late member, a new root and outages. Counts commands and files.
+    TenYears,
     /// Hubs lose disks, fences and directories, and recover by following the recovery guide.
     Restore,
     /// A hub loses its whole disk and comes back from backup, token and recovery file, on tokens with and without ML-DSA.
@@ -245,6 +247,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::PolicyExamples, dir, keep, .. } => {
             in_directory(dir, "policy-examples", keep, policy_examples::run)
+        }
+        Command::Scenario { scenario: Scenario::TenYears, dir, keep, .. } => {
+            in_directory(dir, "ten-years", keep, ten_years::run)
         }
         Command::Scenario { scenario: Scenario::Renewal, dir, keep, .. } => {
             in_directory(dir, "renewal", keep, renewal::run)

@@ -30,15 +30,21 @@ pub(crate) struct Network<'a> {
 impl<'a> Network<'a> {
     /// Starts every hub for as long as this process lives.
     pub(crate) fn start(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Result<Self> {
-        let daemons = topology.hubs.iter().map(|_| None).collect();
-        let mut network = Self { programs: vec![programs; topology.hubs.len()], topology, daemons, lifetime };
-        for n in 0..topology.hubs.len() {
-            network.launch(n)?;
-        }
-        for n in 0..topology.hubs.len() {
-            network.wait_until_answering(n)?;
-        }
+        let mut network = Self::stopped(programs, topology, lifetime);
+        network.start_all()?;
         Ok(network)
+    }
+
+    /// A network in which no hub runs yet.
+    pub(crate) fn stopped(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Self {
+        let daemons = topology.hubs.iter().map(|_| None).collect();
+        Self { programs: vec![programs; topology.hubs.len()], topology, daemons, lifetime }
+    }
+
+    /// Starts all hubs before any has answered, and waits for them.
+    pub(crate) fn start_all(&mut self) -> Result<()> {
+        (0..self.daemons.len()).try_for_each(|n| self.launch(n))?;
+        (0..self.daemons.len()).try_for_each(|n| self.wait_until_answering(n))
     }
 
     /// Every hub, running or not.
@@ -79,8 +85,7 @@ impl<'a> Network<'a> {
     /// Kills all at once, then starts them all before any has answered.
     pub(crate) fn crash_all(&mut self) -> Result<()> {
         (0..self.daemons.len()).try_for_each(|n| self.kill(n))?;
-        (0..self.daemons.len()).try_for_each(|n| self.launch(n))?;
-        (0..self.daemons.len()).try_for_each(|n| self.wait_until_answering(n))
+        self.start_all()
     }
 
     /// Stops a hub gracefully with SIGTERM.

@@ -22,6 +22,7 @@ pub(crate) mod restore;
 pub(crate) mod restrictions;
 pub(crate) mod ring;
 pub(crate) mod standing;
+pub(crate) mod ten_years;
 pub(crate) mod token_faults;
 pub(crate) mod transfer_ring;
 pub(crate) mod transfers;

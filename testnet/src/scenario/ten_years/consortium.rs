@@ -1,0 +1,304 @@
+//! The tasks of the guides, each with the most commands and files that it may take.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cresset_test_support::ports;
+use serde_json::Value;
+
+use super::people::{Person, Work};
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::{Daemon, DaemonLifetime, Programs};
+use crate::story::StepReporter;
+use crate::token;
+use crate::topology::{NETWORK, Topology, pin_file};
+
+pub(super) const DEADLINE: Duration = Duration::from_secs(120);
+/// The hub at which the officers have their accounts.
+pub(super) const AUSTRIA: usize = 0;
+/// What a hub logs when it has verified a new certificate and presents it.
+const IN_USE: &str = "the certificate is in use";
+
+pub(super) struct Consortium<'a> {
+    pub(super) id: String,
+    pub(super) network: Network<'a>,
+    programs: &'a Programs,
+    topology: &'a Topology,
+    story: &'a StepReporter,
+    work: Work<'a>,
+    officers: [Person; 3],
+    issuing: Person,
+    root: Person,
+    desk_port: u16,
+    desk: Option<Daemon>,
+    roster_version: u64,
+}
+
+impl<'a> Consortium<'a> {
+    pub(super) fn found(programs: &'a Programs, topology: &'a Topology, story: &'a StepReporter) -> Result<Self> {
+        let work = Work::new(programs, &topology.root)?;
+        let person = |role: &'static str| Person::new(role, topology.root.join(role));
+        let officers = [person("officer-1")?, person("officer-2")?, person("officer-3")?];
+        let issuing = person("issuing")?;
+        let root = person("root")?;
+        let desk_port = ports::take()?;
+        let [first, second, third] = &officers;
+        let roles = [first.role, second.role, third.role];
+        let plan = format!("name = \"Ten years\"\nofficers = {roles:?}\ndesk = \"127.0.0.1:{desk_port}@{NETWORK}\"\n");
+        fs::write(first.directory.join("plan.toml"), plan)?;
+        work.pki(first, "init plan.toml --role officer-1 --key-files")?;
+        for pair in [first, second, third, &issuing, &root].windows(2) {
+            work.init(pair[1], &pair[0].packet(), "")?;
+        }
+        work.pass_packet(&[&root, first, second, third])?;
+        // The others hear the id by telephone.
+        let id = fs::read_to_string(third.directory.join("consortium.id"))?.trim().to_owned();
+        work.pki_with(&issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
+        let network = Network::stopped(programs, topology, DaemonLifetime::Story);
+        let mut consortium = Self {
+            id,
+            network,
+            programs,
+            topology,
+            story,
+            work,
+            officers,
+            issuing,
+            root,
+            desk_port,
+            desk: None,
+            roster_version: 0,
+        };
+        consortium.start_desk()?;
+        consortium.finish_task("Found", 10, 8)?;
+        Ok(consortium)
+    }
+
+    /// The first hubs join by file, because no hub runs that could carry their requests.
+    pub(super) fn admit_first_hubs(&mut self, count: usize) -> Result<()> {
+        let [first, second, third] = &self.officers;
+        let mut requests = String::new();
+        let mut evidence = "--evidence".to_owned();
+        for n in 0..count {
+            let (request, act) = self.request(n)?;
+            requests += &format!(" {}", self.work.hand_over(&request, &third.directory)?);
+            evidence += &format!(" {act}");
+        }
+        self.work.pki(third, &format!("continue {requests} {evidence}"))?;
+        self.work.pki_with(first, "continue", &third.packet(), &evidence)?;
+        self.work.pass_packet(&[first, second, &self.issuing])?;
+        for n in 0..count {
+            let hub = self.network.hub(n);
+            let packet = self.work.hand_over(&self.issuing.packet(), &hub.site.directory)?;
+            self.work.operator(hub, &format!("enrol finish {packet}"))?;
+            self.network.restart(n)?;
+        }
+        self.wait_for_next_roster()?;
+        self.finish_task("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
+        self.officers.iter().try_for_each(|officer| self.connect(officer, officer.role))?;
+        self.finish_task("Connect the officers to a hub", 6, 6)
+    }
+
+    pub(super) fn join(&mut self, n: usize) -> Result<()> {
+        let (request, act) = self.request(n)?;
+        let [first, second, _] = &self.officers;
+        self.work.pki_with(first, "continue", &request, &format!("--evidence {act}"))?;
+        self.work.pki(second, &format!("continue --evidence {act}"))?;
+        self.work.pki(first, "continue")?;
+        self.wait_for_next_roster()?;
+        let accepted = format!("roster accepted version={}\n", self.roster_version);
+        let log = self.issuing.directory.join("desk.log");
+        self.network.wait(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
+            Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
+        })?;
+        let hub = self.network.hub(n);
+        self.work.operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
+        self.network.restart(n)?;
+        self.network.wait_until_connected()?;
+        self.finish_task("Join", 5, 1)?;
+        for (owner, code) in [(n, 0), (AUSTRIA, 9)] {
+            let file = self.topology.hubs[owner].directory.join("recovery.key");
+            hub.run(&["enrol", "check-recovery-key", &file.to_string_lossy()], &[code])?;
+        }
+        Ok(())
+    }
+
+    /// Changes every key of these hubs in one roster version.
+    pub(super) fn rotate(&mut self, hubs: &[usize]) -> Result<()> {
+        self.expect_certificates(hubs, |this| {
+            let renew = this.renew_command();
+            for &n in hubs {
+                this.work.operator(this.network.hub(n), &renew)?;
+            }
+            this.network.wait(AUSTRIA, "the requests to reach the officers' hub", DEADLINE, |hub| {
+                let proposals: Value = hub.ask(&["proposals"])?;
+                Ok(proposals["waiting"].as_array().filter(|waiting| waiting.len() >= hubs.len()).map(|_| ()))
+            })?;
+            this.sign()
+        })?;
+        let countries: Vec<_> = hubs.iter().map(|n| self.topology.hubs[*n].country.as_str()).collect();
+        self.finish_task(&format!("Rotate all keys of {}", countries.join(", ")), hubs.len() + 2, 0)
+    }
+
+    /// Without the hubs' help and the issuing service, the roster reaches the hubs only through `enrol finish`.
+    pub(super) fn rotate_by_file(&mut self, n: usize) -> Result<()> {
+        let address = self.officers_hub();
+        self.stop_desk()?;
+        for officer in &self.officers[..2] {
+            self.work.pki(officer, &format!("connect {address} --forget"))?;
+        }
+        self.finish_task("Disconnect two officers", 2, 0)?;
+        self.expect_certificates(&[n], |this| {
+            let hub = this.network.hub(n);
+            let [first, second, _] = &this.officers;
+            this.work.operator(hub, &format!("{} -o hub.renewal", this.renew_command()))?;
+            this.work.pki_with(first, "continue", &hub.site.directory.join("hub.renewal"), "")?;
+            this.work.pass_packet(&[first, second, &this.issuing])?;
+            let packet = this.work.hand_over(&this.issuing.packet(), &hub.site.directory)?;
+            this.work.operator(hub, &format!("enrol finish {packet}"))?;
+            this.wait_for_next_roster()
+        })?;
+        self.finish_task("Rotate a hub's keys by file", 5, 4)?;
+        self.start_desk()?;
+        self.officers[..2].iter().try_for_each(|officer| self.use_account(officer))?;
+        self.finish_task("Connect them and start the issuing service again", 3, 2)
+    }
+
+    /// Two officers sign whatever waits.
+    pub(super) fn sign(&mut self) -> Result<()> {
+        self.officers[..2].iter().try_for_each(|officer| self.work.pki(officer, "continue"))?;
+        self.wait_for_next_roster()
+    }
+
+    /// Replaces the second officer, whose successor signs all later rosters.
+    pub(super) fn replace_officer(&mut self) -> Result<()> {
+        let successor = Person::new("officer-2", self.topology.root.join("officer-2-successor"))?;
+        let [first, _, third] = &self.officers;
+        self.work.pki(first, "continue")?;
+        self.work.init(&successor, &first.packet(), &format!("--consortium {}", self.id))?;
+        self.work.pass_packet(&[&successor, first])?;
+        self.work.pki(third, "continue")?;
+        self.wait_for_next_roster()?;
+        self.connect(&successor, "successor")?;
+        self.officers[1] = successor;
+        self.finish_task("Replace an officer", 6, 4)
+    }
+
+    pub(super) fn renew_issuing_ca(&mut self) -> Result<()> {
+        let file = self.issuing.directory.join("exchange/issuing.pem");
+        let before = fs::read(&file)?;
+        self.work.pki(&self.issuing, "continue")?;
+        self.work.pass_packet(&[&self.issuing, &self.root, &self.issuing])?;
+        ensure!(fs::read(&file)? != before, "the issuing CA has no new certificate");
+        self.finish_task("Renew the issuing CA", 3, 2)
+    }
+
+    pub(super) fn replace_root(&mut self) -> Result<()> {
+        let successor = Person::new("root", self.topology.root.join("root-successor"))?;
+        let file = self.issuing.directory.join("exchange/root.pem");
+        let before = fs::read(&file)?;
+        let [first, second, _] = &self.officers;
+        self.work.pki(&self.issuing, "continue")?;
+        self.work.init(&successor, &self.issuing.packet(), &format!("--consortium {}", self.id))?;
+        self.work.pass_packet(&[&successor, &self.root, first])?;
+        self.work.pki(second, "continue")?;
+        self.root = successor;
+        self.wait_for_next_roster()?;
+        self.network.wait(AUSTRIA, "the issuing service to use the new root", DEADLINE, |_| {
+            Ok((fs::read(&file)? != before).then_some(()))
+        })?;
+        self.finish_task("Replace the root", 5, 3)
+    }
+
+    pub(super) fn start_desk(&mut self) -> Result<()> {
+        self.work.count_command();
+        let directory = &self.issuing.directory;
+        let mut command = self.programs.daemon_command("cresset-pki", DaemonLifetime::Story);
+        command.current_dir(directory).env("NO_COLOR", "1");
+        command.args(["desk", "--listen", &format!("127.0.0.1:{}", self.desk_port)]);
+        self.desk = Some(Daemon::start_listening(&mut command, &directory.join("desk.log"), self.desk_port)?);
+        Ok(())
+    }
+
+    pub(super) fn stop_desk(&mut self) -> Result<()> {
+        self.desk.take().context("the issuing service is not running")?.stop()
+    }
+
+    /// Runs `cause`, and waits until each of these hubs presents a new certificate.
+    pub(super) fn expect_certificates(
+        &mut self,
+        hubs: &[usize],
+        cause: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<()> {
+        let count = |hub: Hub<'_>| fs::read_to_string(hub.site.log()).map(|log| log.matches(IN_USE).count());
+        let before = hubs.iter().map(|n| count(self.network.hub(*n))).collect::<Result<Vec<_>, _>>()?;
+        cause(self)?;
+        for (&n, before) in hubs.iter().zip(before) {
+            self.network.wait(n, "a new certificate", DEADLINE, |hub| Ok((count(hub)? > before).then_some(())))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish_task(&self, task: &str, commands_max: usize, files_max: usize) -> Result<()> {
+        self.story.say(&self.work.finish_task(task, commands_max, files_max)?);
+        Ok(())
+    }
+
+    /// Creates a hub on an empty token. Returns its request, and the name of the act, which officers get from the Member State.
+    fn request(&self, n: usize) -> Result<(PathBuf, String)> {
+        let hub = self.network.hub(n);
+        let site = hub.site;
+        token::write_configuration(&token::configuration_file(&site.directory), &[site.directory.as_path()])?;
+        site.write_config(&self.programs.softtoken)?;
+        fs::copy(pin_file(&site.directory), site.directory.join("so.pin"))?;
+        let country = &site.country;
+        let act = format!("{country}.act");
+        for directory in self.officers.iter().map(|officer| &officer.directory).chain([&site.directory]) {
+            fs::write(directory.join(&act), format!("{} designates {}.\n", site.name, site.domain))?;
+        }
+        let line = format!(
+            "enrol request --consortium {} --country {country} --domain {} --endpoint 127.0.0.1:{}@{NETWORK} --evidence {act} \
+             --so-pin-file so.pin --recovery-key-out recovery.key -o {country}.request",
+            self.id, site.domain, site.port
+        );
+        self.work.operator(hub, &line)?;
+        Ok((site.directory.join(format!("{country}.request")), act))
+    }
+
+    fn renew_command(&self) -> String {
+        format!("renew --keys log,encryption,tls,authentication --recovery-out recovery-{}.key", self.roster_version)
+    }
+
+    fn connect(&self, officer: &Person, account: &str) -> Result<()> {
+        let hub = self.network.hub(AUSTRIA);
+        let line = format!("--json account add {account} --kind officer --organisation Consortium");
+        let added: Value = serde_json::from_slice(&self.work.operator(hub, &line)?)?;
+        let key = hub.site.directory.join("account.key");
+        fs::write(&key, added["key"].as_str().context("`account add` printed no key")?)?;
+        self.work.hand_over(&key, &officer.directory)?;
+        self.use_account(officer)
+    }
+
+    fn use_account(&self, officer: &Person) -> Result<()> {
+        let certificate = self.work.hand_over(&self.topology.hubs[AUSTRIA].certificate(), &officer.directory)?;
+        self.work.pki(officer, &format!("connect {} --key-file account.key --ca {certificate}", self.officers_hub()))
+    }
+
+    fn officers_hub(&self) -> String {
+        format!("https://127.0.0.1:{}", self.topology.hubs[AUSTRIA].national_port)
+    }
+
+    fn wait_for_next_roster(&mut self) -> Result<()> {
+        self.roster_version += 1;
+        let version = self.roster_version;
+        for n in self.network.running() {
+            self.network.wait(n, &format!("roster version {version}"), DEADLINE, |hub| {
+                Ok((hub.ask::<Value>(&["status"])?["roster_version"] == version).then_some(()))
+            })?;
+        }
+        self.network.wait_until_connected()
+    }
+}

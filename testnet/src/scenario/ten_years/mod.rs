@@ -1,0 +1,209 @@
+//! Ten years of a consortium on a shifted clock, run only with the commands of the guides.
+
+mod consortium;
+mod people;
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use self::consortium::{AUSTRIA, Consortium, DEADLINE};
+use crate::preload::ShiftedClock;
+use crate::process::Programs;
+use crate::story::StepReporter;
+use crate::topology::Topology;
+use crate::{audit, fixture};
+
+const FIRST_HUBS: usize = 3;
+const LUXEMBOURG: usize = 1;
+const ESTONIA: usize = 2;
+const FRANCE: usize = 3;
+/// The usual step of the clock, in days: certificates are then due, but still valid.
+const QUARTER: i64 = 87;
+const TEN_YEARS: i64 = 3_653;
+
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let mut programs = Programs::with_any_token()?;
+    let topology = Topology::create(directory, FIRST_HUBS + 1, 0)?;
+    let clock = ShiftedClock::create(directory)?.for_all_programs();
+    programs.clock = Some(clock.clone());
+    let story = StepReporter::new();
+    let consortium = story.step("Found the consortium", || {
+        let mut consortium = Consortium::found(&programs, &topology, &story)?;
+        consortium.admit_first_hubs(FIRST_HUBS)?;
+        Ok(consortium)
+    })?;
+    let mut years = Timeline { consortium, clock, day: 0, events: Vec::new() };
+    story.step("Year 1: certificates renew, and each hub rotates its keys", || years.first_year())?;
+    story.step("Year 2: France joins", || years.late_member())?;
+    story.step("Year 3: an officer is replaced", || {
+        years.consortium.replace_officer()?;
+        years.finish_year(4)
+    })?;
+    story.step("Year 4: 120 days without the issuing service", || years.desk_outage())?;
+    story.step("Year 5: the issuing CA gets a new certificate", || {
+        years.pass_quarters(2)?;
+        years.consortium.renew_issuing_ca()?;
+        years.finish_year(2)
+    })?;
+    story.step("Year 6", || years.finish_year(4))?;
+    story.step("Year 7: Estonia is away for half a year, and misses a new root", || years.absence())?;
+    story.step("Year 8", || years.finish_year(4))?;
+    story.step("Year 9: the officers let the roster expire", || years.expired_roster())?;
+    story.step("Year 10", || {
+        years.finish_year(4)?;
+        years.pass_quarters((TEN_YEARS - years.day) / QUARTER + 1)?;
+        years.share()
+    })?;
+    story.step("Nothing is lost", || {
+        years.wait_for_events(0)?;
+        story.say(&format!("On day {}, every hub has its share of all {} events.", years.day, years.events.len()));
+        Ok(())
+    })?;
+    story.step("The audit", || {
+        let until = years.clock.now()?.cast_unsigned();
+        years.clock.skip_a_slot()?;
+        let Consortium { network, id, .. } = &years.consortium;
+        audit::wait_until_witnessed(&programs, network, &directory.join("bundles"), id, until, None)?;
+        story.say("WITNESSED.");
+        Ok(())
+    })?;
+    years.consortium.network.stop_all()
+}
+
+struct Timeline<'a> {
+    consortium: Consortium<'a>,
+    clock: ShiftedClock,
+    day: i64,
+    events: Vec<PublishedEvent>,
+}
+
+struct PublishedEvent {
+    uuid: String,
+    /// False if it is older than the history that the officers grant France.
+    is_for_france: bool,
+}
+
+impl Timeline<'_> {
+    fn first_year(&mut self) -> Result<()> {
+        self.share()?;
+        self.pass_quarters(2)?;
+        self.share()?;
+        self.pass_quarters(2)?;
+        self.consortium.finish_task("Renew all certificates four times", 0, 0)?;
+        self.consortium.rotate(&[AUSTRIA])?;
+        self.consortium.rotate(&[LUXEMBOURG])?;
+        self.consortium.rotate_by_file(ESTONIA)
+    }
+
+    fn late_member(&mut self) -> Result<()> {
+        self.events.iter_mut().for_each(|event| event.is_for_france = false);
+        self.share()?;
+        self.pass_quarters(1)?;
+        self.consortium.join(FRANCE)?;
+        self.wait_for_events(0)?;
+        self.finish_year(3)
+    }
+
+    fn desk_outage(&mut self) -> Result<()> {
+        self.consortium.stop_desk()?;
+        self.expire_certificates(120, "cannot connect")?;
+        let hubs = self.consortium.network.running();
+        self.consortium.expect_certificates(&hubs, Consortium::start_desk)?;
+        self.consortium.finish_task("Start the issuing service, which renews the expired certificates", 1, 0)?;
+        self.share()?;
+        self.pass(60)?;
+        self.finish_year(2)
+    }
+
+    fn absence(&mut self) -> Result<()> {
+        self.consortium.network.stop(ESTONIA)?;
+        self.pass(61)?;
+        self.consortium.replace_root()?;
+        // After two rotations, Estonia's roster lists none of the TLS keys that its peers have.
+        for _ in 0..2 {
+            self.pass(61)?;
+            self.share()?;
+            self.consortium.rotate(&[AUSTRIA, LUXEMBOURG, FRANCE])?;
+        }
+        self.consortium.expect_certificates(&[ESTONIA], |consortium| consortium.network.restart(ESTONIA))?;
+        self.consortium.network.wait_until_connected()?;
+        self.wait_for_events(0)?;
+        self.consortium.finish_task("Return after 183 days", 0, 0)?;
+        self.finish_year(2)
+    }
+
+    fn expired_roster(&mut self) -> Result<()> {
+        self.pass_quarters(4)?;
+        self.expire_certificates(91, "the roster has expired")?;
+        let hubs = self.consortium.network.running();
+        self.consortium.expect_certificates(&hubs, Consortium::sign)?;
+        self.consortium.finish_task("Renew the expired roster and certificates", 2, 0)?;
+        self.finish_year(0)
+    }
+
+    /// Restarts the hubs after `days` without renewal. Each must be cut off, and tell its operator why.
+    fn expire_certificates(&mut self, days: i64, cause: &str) -> Result<()> {
+        let network = &mut self.consortium.network;
+        let hubs = network.running();
+        network.stop_all()?;
+        self.day += days;
+        self.clock.set_ahead(self.day)?;
+        network.start_all()?;
+        for n in hubs {
+            network.wait(n, &format!("the warning `{cause}`"), DEADLINE, |hub| {
+                let status: Value = hub.ask(&["status"])?;
+                let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+                let is_told = warnings.any(|warning| warning.contains("issuing service") && warning.contains(cause));
+                Ok(is_told.then_some(()))
+            })?;
+            ensure!(network.hub(n).status()?.peers == 0, "a hub has connected with an expired certificate");
+        }
+        Ok(())
+    }
+
+    fn finish_year(&mut self, quarters: i64) -> Result<()> {
+        self.pass_quarters(quarters)?;
+        self.share()?;
+        let hubs = self.consortium.network.running();
+        self.consortium.rotate(&hubs)
+    }
+
+    fn pass_quarters(&mut self, quarters: i64) -> Result<()> {
+        (0..quarters).try_for_each(|_| self.pass(QUARTER))
+    }
+
+    /// Moves the clock so far that every running hub must renew its certificate.
+    fn pass(&mut self, days: i64) -> Result<()> {
+        self.day += days;
+        let hubs = self.consortium.network.running();
+        self.consortium.expect_certificates(&hubs, |_| self.clock.set_ahead(self.day))
+    }
+
+    /// Every running hub publishes an event, and receives those of the others.
+    fn share(&mut self) -> Result<()> {
+        let first = self.events.len();
+        self.consortium.network.wait_until_connected()?;
+        for n in self.consortium.network.running() {
+            let hub = self.consortium.network.hub(n);
+            let (uuid, file) = fixture::write_small(&hub.site.directory, &format!("event-{}", self.events.len()))?;
+            hub.publish(&file, &[])?;
+            self.events.push(PublishedEvent { uuid, is_for_france: true });
+        }
+        self.wait_for_events(first)
+    }
+
+    fn wait_for_events(&mut self, first: usize) -> Result<()> {
+        for n in self.consortium.network.running() {
+            for event in &self.events[first..] {
+                let is_expected = n != FRANCE || event.is_for_france;
+                let what = format!("event {} to be {}", event.uuid, if is_expected { "held" } else { "absent" });
+                self.consortium.network.wait(n, &what, DEADLINE, |hub| {
+                    Ok((hub.show(&event.uuid)?.is_some() == is_expected).then_some(()))
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
