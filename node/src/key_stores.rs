@@ -18,6 +18,9 @@ impl KeyStores {
         config: &Config,
         open: impl Fn(&KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>,
     ) -> Result<Self, KeyStoreError> {
+        for keys in std::iter::once(&config.hub.keys).chain(&config.hub.former_keys) {
+            cresset_token::check_secret_outside(keys, &config.hub.data_dir)?;
+        }
         Ok(Self { current: open(&config.hub.keys)?, former: config.hub.former_keys.as_ref().map(open).transpose()? })
     }
 

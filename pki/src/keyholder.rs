@@ -65,6 +65,7 @@ impl Keyholder {
     }
 
     fn log_in(&self) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
+        cresset_token::check_secret_outside(&self.keystore, &self.config.with_file_name("."))?;
         match (&self.keystore, &self.pin) {
             (KeyStoreConfig::Pkcs11(config), Some(pin)) => Ok(Arc::new(Pkcs11KeyStore::open(config, pin.clone())?)),
             (config, _) => cresset_token::open(config),

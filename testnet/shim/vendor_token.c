@@ -6,7 +6,11 @@
  *   own-numbers   ML-DSA has the vendor-defined numbers 0x80000100 (key generation) and 0x80000101 (signing)
  *   cloudhsm      CKA_PRIVATE=false is refused; AES-GCM wants a zeroed 12-byte IV and overwrites it
  *   luna-fips     AES-GCM encryption wants no IV, and appends a 16-byte IV to its output
- *   nethsm        there is no AES-GCM
+ *   nethsm        there is no AES-GCM, and AES keys are reported as generic secrets
+ *   ecb-only      there is neither AES-GCM nor AES-CBC
+ *   card          there is no AES
+ *   broken-aes    encryption fails with a device error
+ *   opencryptoki  the token's clock is not in the standard format, and there is no ECDSA
  *
  * One operation at a time. Build: cc -shared -fPIC -o vendor_token.so vendor_token.c */
 
@@ -21,16 +25,19 @@ typedef unsigned long ulong_t;
 enum { OK = 0, ATTRIBUTE_VALUE_INVALID = 0x13, DEVICE_ERROR = 0x30, MECHANISM_INVALID = 0x70, PARAM_INVALID = 0x71,
        BUFFER_TOO_SMALL = 0x150 };
 enum { CKA_PRIVATE = 2, CKM_ML_DSA_KEY_PAIR_GEN = 0x1c, CKM_ML_DSA = 0x1d, CKM_AES_GCM = 0x1087 };
+enum { CKM_ECDSA = 0x1041, CKM_AES_KEY_GEN = 0x1080, CKM_AES_CBC = 0x1082 };
+enum { CKA_KEY_TYPE = 0x100, CKK_GENERIC_SECRET = 0x10, CKK_AES = 0x1f, CKF_CLOCK_ON_TOKEN = 0x40 };
 #define OWN_KEY_PAIR_GEN 0x80000100UL
 #define OWN_ML_DSA 0x80000101UL
 #define ABSENT (~0UL)
 
 /* Positions in CK_FUNCTION_LIST of PKCS#11 2.40. */
 enum { GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8, ENCRYPT_INIT = 29, ENCRYPT = 30, DECRYPT_INIT = 33, SIGN_INIT = 42,
-       GENERATE_KEY_PAIR = 59, FUNCTIONS = 68 };
+       GET_TOKEN_INFO = 6, GET_ATTRIBUTE_VALUE = 24, GENERATE_KEY = 58, GENERATE_KEY_PAIR = 59, FUNCTIONS = 68 };
 struct function_list { unsigned char version[2]; void *functions[FUNCTIONS]; };
 struct mechanism { ulong_t type; void *parameter; ulong_t len; };
 struct attribute { ulong_t type; unsigned char *value; ulong_t len; };
+struct token_info { char names[96]; ulong_t flags, counts[10]; char versions[4], time[16]; };
 struct gcm { unsigned char *iv; ulong_t iv_len, iv_bits; void *aad; ulong_t aad_len, tag_bits; };
 
 static struct function_list inner, outer;
@@ -57,6 +64,9 @@ static ulong_t translate(ulong_t type, int is_listing)
 {
     int is_ml_dsa = type == CKM_ML_DSA || type == CKM_ML_DSA_KEY_PAIR_GEN;
     if ((is_ml_dsa && is("old-firmware")) || (type == CKM_AES_GCM && is("nethsm"))) return ABSENT;
+    if ((type == CKM_AES_GCM || type == CKM_AES_CBC) && is("ecb-only")) return ABSENT;
+    if (type >= CKM_AES_KEY_GEN && type <= CKM_AES_GCM && is("card")) return ABSENT;
+    if (type == CKM_ECDSA && is("opencryptoki")) return ABSENT;
     if (is_ml_dsa && is("own-numbers")) return !is_listing ? ABSENT : type == CKM_ML_DSA ? OWN_ML_DSA : OWN_KEY_PAIR_GEN;
     if ((type == OWN_ML_DSA || type == OWN_KEY_PAIR_GEN) && is("own-numbers"))
         return type == OWN_ML_DSA ? CKM_ML_DSA : CKM_ML_DSA_KEY_PAIR_GEN;
@@ -81,6 +91,31 @@ static ulong_t get_mechanism_info(ulong_t slot, ulong_t type, void *info)
     return type == ABSENT ? MECHANISM_INVALID : INNER(GET_MECHANISM_INFO, slot, type, info);
 }
 
+static ulong_t get_token_info(ulong_t slot, struct token_info *info)
+{
+    ulong_t result = INNER(GET_TOKEN_INFO, slot, info);
+    if (result || !is("opencryptoki")) return result;
+    info->flags |= CKF_CLOCK_ON_TOKEN;
+    strcpy(info->time, "12:34:56");
+    return OK;
+}
+
+static ulong_t get_attribute_value(ulong_t session, ulong_t object, struct attribute *attributes, ulong_t count)
+{
+    ulong_t result = INNER(GET_ATTRIBUTE_VALUE, session, object, attributes, count);
+    for (ulong_t n = 0; !result && n < count; n++) {
+        ulong_t *value = (ulong_t *)attributes[n].value;
+        if (attributes[n].type == CKA_KEY_TYPE && value && *value == CKK_AES && is("nethsm")) *value = CKK_GENERIC_SECRET;
+    }
+    return result;
+}
+
+static ulong_t generate_key(ulong_t session, struct mechanism *mechanism, struct attribute *attributes, ulong_t count, ulong_t *key)
+{
+    if (translate(mechanism->type, 0) == ABSENT) return MECHANISM_INVALID;
+    return INNER(GENERATE_KEY, session, mechanism, attributes, count, key);
+}
+
 static ulong_t start(int function, ulong_t session, struct mechanism mechanism, ulong_t key)
 {
     mechanism.type = translate(mechanism.type, 0);
@@ -102,6 +137,7 @@ static ulong_t encrypt_init(ulong_t session, struct mechanism *given, ulong_t ke
     static const unsigned char zeros[12];
     struct mechanism mechanism = *given;
     struct gcm gcm;
+    if (is("broken-aes")) return DEVICE_ERROR;
     appends_iv = mechanism.type == CKM_AES_GCM && is("luna-fips");
     if (appends_iv) {
         gcm = *(struct gcm *)mechanism.parameter;
@@ -158,6 +194,9 @@ ulong_t C_GetFunctionList(struct function_list **list)
     outer.functions[DECRYPT_INIT] = decrypt_init;
     outer.functions[SIGN_INIT] = sign_init;
     outer.functions[GENERATE_KEY_PAIR] = generate_key_pair;
+    outer.functions[GET_TOKEN_INFO] = get_token_info;
+    outer.functions[GET_ATTRIBUTE_VALUE] = get_attribute_value;
+    outer.functions[GENERATE_KEY] = generate_key;
     *list = &outer;
     return OK;
 }

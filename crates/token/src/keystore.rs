@@ -26,7 +26,7 @@ pub trait KeyStore: Send + Sync {
     fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError>;
     /// Creates an ML-DSA-87 key. Fails if the name exists.
     fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError>;
-    /// Creates an AES-256 key that never leaves the store and only wraps other keys.
+    /// Creates a key that never leaves the store and only wraps other keys: AES-256, or P-384 on a token without AES.
     fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError>;
 
     /// Public half of a P-384 key.

@@ -37,8 +37,10 @@ pub use handover::HandoverKeyStore;
 pub use isolated::IsolatedKeyStore;
 pub use keystore::{KeyName, KeyStore};
 pub use pin::{Pin, PinError, PinSource};
-pub use pkcs11::Pkcs11KeyStore;
 pub use pkcs11::examine::{TokenCheck, TokenCheckStatus, TokenDiagnostics};
-pub use pkcs11::init::{InitToken, InitialisedToken, check_init_token, init_token, softtoken_configuration};
+pub use pkcs11::init::{
+    InitToken, InitialisedToken, check_init_token, init_token, load_module, softtoken_configuration,
+};
+pub use pkcs11::{Pkcs11KeyStore, check_secret_outside, wrapping_method};
 
 pub use self::{TokenCheck as Check, TokenCheckStatus as Verdict, TokenDiagnostics as Examination}; // former names

@@ -122,6 +122,7 @@ fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -
 fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>> {
     let Some(module) = &arguments.module else { return Ok(None) };
     let label = label(arguments);
+    cresset_token::load_module(module, arguments.profile.as_deref())?;
     if let Err(KeyStoreError::AmbiguousToken { .. }) = check_init_token(module, arguments.new.slot, label) {
         done.push(format!("Using the existing token `{label}`."));
         return Ok(None);

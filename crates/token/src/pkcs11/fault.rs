@@ -56,6 +56,18 @@ impl AttemptError {
         }
     }
 
+    /// Whether the token cannot do the operation this way, so that another mechanism is worth trying.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        matches!(
+            self,
+            Self::Token(Error::Pkcs11(
+                // NSS leaves the GCM tag out of the output size that it reports, and then rejects a buffer of that size.
+                RvError::MechanismInvalid | RvError::FunctionNotSupported | RvError::BufferTooSmall,
+                _
+            ))
+        )
+    }
+
     pub(crate) fn into_error(self) -> KeyStoreError {
         match self {
             Self::Final(error) | Self::NoToken(error) => error,

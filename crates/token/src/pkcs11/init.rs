@@ -37,19 +37,27 @@ pub struct InitialisedToken {
     pub serial: String,
 }
 
+/// Loads a module with the `init_parameters` of a profile. Call it before [`init_token`] or [`check_init_token`], which take no profile.
+///
+/// # Errors
+/// [`KeyStoreError::Module`], or an error in the profile.
+pub fn load_module(module: &Path, profile: Option<&str>) -> Result<(), KeyStoreError> {
+    Module::load(module, profile).map(drop)
+}
+
 /// Initialises an empty token. Never overwrites an initialised one.
 ///
 /// # Errors
 /// [`KeyStoreError::TokenInUse`] when the token is initialised already, [`KeyStoreError::NoToken`] when there is no empty
 /// one, [`KeyStoreError::AmbiguousToken`] when the label is taken.
 pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreError> {
-    let module = Module::load(request.module)?;
+    let module = Module::load(request.module, None)?;
     initialise(&module.enter(), request).map_err(AttemptError::into_error)
 }
 
 /// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
 pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
-    let module = Module::load(module)?;
+    let module = Module::load(module, None)?;
     free_slot(&module.enter(), slot, label).map(drop).map_err(AttemptError::into_error)
 }
 

@@ -22,6 +22,16 @@ const P384_OID: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
 /// AES-256.
 const WRAPPING_KEY_BYTES: u64 = 32;
 
+/// Token key that wraps the ML-DSA keys of a token without ML-DSA. Made when first needed.
+pub(crate) const SOFTWARE_KEYS: &str = "software-keys";
+/// Token key that wraps all other secrets of a hub or an officer.
+pub(crate) const WRAP: &str = "wrap";
+/// The temporary wrapping key of `token doctor`.
+pub(crate) const DOCTOR_WRAP: &str = "doctor-wrap";
+const NO_AES_GENERATION: &str = "way to generate AES keys. Create the AES-256 keys `wrap` and `software-keys` with the vendor's tool \
+    (on a TPM: `tpm2_ptool addkey --label TOKEN --userpin PIN --algorithm aes256 --id NAME`); for a card without AES, \
+    set `wrapping_secret` in a profile";
+
 /// The session and key cache available to one token operation.
 pub(crate) struct TokenCall<'a> {
     pub(crate) session: &'a Session,
@@ -42,8 +52,10 @@ pub(crate) enum TokenPublicKey {
     P384(P384PublicKey),
     MlDsa65(MlDsa65PublicKey),
     MlDsa87(MlDsa87PublicKey),
-    /// A wrapping key has none.
+    /// An AES wrapping key has none.
     Wrapping,
+    /// The wrapping key of a token without AES.
+    Ecdh(P384PublicKey),
 }
 
 impl TokenPublicKey {
@@ -52,7 +64,7 @@ impl TokenPublicKey {
             Self::P384(_) => KeyKind::P384,
             Self::MlDsa65(_) => KeyKind::MlDsa65,
             Self::MlDsa87(_) => KeyKind::MlDsa87,
-            Self::Wrapping => KeyKind::Wrapping,
+            Self::Wrapping | Self::Ecdh(_) => KeyKind::Wrapping,
         }
     }
 }
@@ -63,9 +75,20 @@ pub(crate) struct KeyCache {
     found: Mutex<BTreeMap<KeyName, (LoginEpoch, TokenKey)>>,
     /// Names of all keys seen so far. Outlives the handles, to detect a key that vanishes.
     known: Mutex<BTreeSet<KeyName>>,
+    /// The profile's `key_ids`.
+    fixed_ids: BTreeMap<String, u8>,
 }
 
 impl KeyCache {
+    pub(crate) fn new(profile: &DeviceProfile) -> Self {
+        Self { fixed_ids: profile.key_ids.clone(), ..Self::default() }
+    }
+
+    /// The key's CKA_ID: its fixed slot, or else its name.
+    fn id(&self, name: &KeyName) -> Vec<u8> {
+        self.fixed_ids.get(name.as_str()).map_or_else(|| name.as_str().as_bytes().to_vec(), |id| vec![*id])
+    }
+
     pub(crate) fn clear(&self) {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
@@ -96,7 +119,7 @@ impl TokenCall<'_> {
         let key = match self.keys.get(self.epoch, name) {
             Some(key) => key,
             None => {
-                let key = find(self.session, name).map_err(|fault| match fault {
+                let key = find(self, name).map_err(|fault| match fault {
                     AttemptError::Final(KeyStoreError::NotFound { .. }) if self.keys.knows(name) => {
                         AttemptError::Vanished(name.clone())
                     }
@@ -109,20 +132,41 @@ impl TokenCall<'_> {
         if key.public.kind() == kind { Ok(key) } else { Err(AttemptError::Final(wrong_kind(name, kind))) }
     }
 
+    /// Whether the token has any key object under this name.
+    pub(crate) fn exists(&self, name: &KeyName) -> AttemptResult<bool> {
+        Ok(!objects(self, name)?.is_empty())
+    }
+
     /// Makes a key, unless the name is taken.
     pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
-        if !objects(self.session, name)?.is_empty() {
+        if self.exists(name)? {
             return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
         }
         logged_in(self.session)?;
-        let public = public_template(name, kind);
-        let private = private_template(name, kind, profile);
+        if !profile.key_ids.is_empty() && !profile.key_ids.contains_key(name.as_str()) {
+            let reason = format!("`key_ids` has no entry for the key `{}`; give it a free slot", name.as_str());
+            return Err(KeyStoreError::BadProfile { path: profile.name.as_str().into(), reason }.into());
+        }
+        let label = name.as_str().as_bytes().to_vec();
+        let common = vec![Attribute::Token(true), Attribute::Label(label), Attribute::Id(self.keys.id(name))];
+        let public = public_template(common.clone(), kind);
+        let private = private_template(common, kind, profile);
         match kind {
             KeyKind::P384 => self.session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).map(drop)?,
             KeyKind::MlDsa65 | KeyKind::MlDsa87 => {
                 self.session.generate_key_pair(&profile.ml_dsa_generation(), &public, &private).map(drop)?;
             }
-            KeyKind::Wrapping => self.session.generate_key(&Mechanism::AesKeyGen, &private).map(drop)?,
+            KeyKind::Wrapping if profile.wrapping_secret.is_some() => {
+                self.session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).map(drop)?;
+            }
+            KeyKind::Wrapping => {
+                match self.session.generate_key(&Mechanism::AesKeyGen, &private).map_err(AttemptError::from) {
+                    Err(fault) if fault.is_unsupported() => {
+                        return Err(KeyStoreError::Unsupported { what: NO_AES_GENERATION }.into());
+                    }
+                    result => result.map(drop)?,
+                }
+            }
         }
         // Read the key back to check that the token honoured the template.
         match self.key(name, kind) {
@@ -136,7 +180,7 @@ impl TokenCall<'_> {
 
     /// Destroys every key object of that name. Other objects, such as certificates, stay.
     pub(crate) fn destroy(&self, name: &KeyName) -> AttemptResult<()> {
-        let found = objects(self.session, name)?;
+        let found = objects(self, name)?;
         if found.is_empty() {
             // Private keys are invisible without a login, so an empty result counts only when logged in.
             logged_in(self.session)?;
@@ -150,21 +194,27 @@ impl TokenCall<'_> {
 
     /// How the token writes the public point of a P-384 key.
     pub(crate) fn point_encoding(&self, name: &KeyName) -> AttemptResult<PointEncoding> {
-        let public = objects_of(self.session, name, ObjectClass::PUBLIC_KEY)?;
+        let public = objects_of(self, name, ObjectClass::PUBLIC_KEY)?;
         let value = public.first().map(|object| bytes_of(self.session, *object, AttributeType::EcPoint)).transpose()?;
         Ok(PointEncoding::of(&value.unwrap_or_default()))
     }
 }
 
-fn find(session: &Session, name: &KeyName) -> AttemptResult<TokenKey> {
-    let secret = objects_of(session, name, ObjectClass::SECRET_KEY)?;
-    let private = objects_of(session, name, ObjectClass::PRIVATE_KEY)?;
+fn find(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
+    let session = call.session;
+    let secret = objects_of(call, name, ObjectClass::SECRET_KEY)?;
+    let private = objects_of(call, name, ObjectClass::PRIVATE_KEY)?;
     let (handle, public) = match (private.as_slice(), secret.as_slice()) {
         ([], []) => {
             logged_in(session)?;
             return Err(AttemptError::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
         }
-        ([handle], []) => (*handle, public_half(session, name)?),
+        ([handle], []) => match public_half(call, name)? {
+            TokenPublicKey::P384(point) if is_for_ecdh(session, name, *handle)? => {
+                (*handle, TokenPublicKey::Ecdh(point))
+            }
+            public => (*handle, public),
+        },
         ([], [handle]) => (*handle, wrapping_half(session, name, *handle)?),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
@@ -172,9 +222,16 @@ fn find(session: &Session, name: &KeyName) -> AttemptResult<TokenKey> {
     Ok(TokenKey { handle, public })
 }
 
-fn public_half(session: &Session, name: &KeyName) -> AttemptResult<TokenPublicKey> {
+/// Whether a P-384 key wraps, and therefore never signs. Some cards allow both uses for every key, so the name decides first.
+fn is_for_ecdh(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<bool> {
+    Ok([WRAP, SOFTWARE_KEYS, DOCTOR_WRAP].contains(&name.as_str())
+        || session.get_attributes(handle, &[AttributeType::Sign])?.contains(&Attribute::Sign(false)))
+}
+
+fn public_half(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenPublicKey> {
+    let session = call.session;
     let faulty = || AttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" });
-    let object = match objects_of(session, name, ObjectClass::PUBLIC_KEY)?.as_slice() {
+    let object = match objects_of(call, name, ObjectClass::PUBLIC_KEY)?.as_slice() {
         [object] => *object,
         [] => return Err(faulty()),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
@@ -192,7 +249,8 @@ fn public_half(session: &Session, name: &KeyName) -> AttemptResult<TokenPublicKe
 
 fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<TokenPublicKey> {
     match key_type(session, handle)? {
-        Some(KeyType::AES) => Ok(TokenPublicKey::Wrapping),
+        // NetHSM reports its AES keys as generic secrets.
+        Some(KeyType::AES | KeyType::GENERIC_SECRET) => Ok(TokenPublicKey::Wrapping),
         _ => Err(AttemptError::Final(wrong_kind(name, KeyKind::Wrapping))),
     }
 }
@@ -214,17 +272,17 @@ fn logged_in(session: &Session) -> AttemptResult<()> {
     }
 }
 
-fn objects(session: &Session, name: &KeyName) -> AttemptResult<Vec<ObjectHandle>> {
+fn objects(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<Vec<ObjectHandle>> {
     let mut found = Vec::new();
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY, ObjectClass::PUBLIC_KEY] {
-        found.extend(objects_of(session, name, class)?);
+        found.extend(objects_of(call, name, class)?);
     }
     Ok(found)
 }
 
-fn objects_of(session: &Session, name: &KeyName, class: ObjectClass) -> AttemptResult<Vec<ObjectHandle>> {
-    let id = name.as_str().as_bytes().to_vec();
-    Ok(session.find_objects(&[Attribute::Token(true), Attribute::Class(class), Attribute::Id(id)])?)
+fn objects_of(call: &TokenCall<'_>, name: &KeyName, class: ObjectClass) -> AttemptResult<Vec<ObjectHandle>> {
+    let id = call.keys.id(name);
+    Ok(call.session.find_objects(&[Attribute::Token(true), Attribute::Class(class), Attribute::Id(id)])?)
 }
 
 fn key_type(session: &Session, object: ObjectHandle) -> AttemptResult<Option<KeyType>> {
@@ -235,7 +293,7 @@ fn key_type(session: &Session, object: ObjectHandle) -> AttemptResult<Option<Key
     }))
 }
 
-fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> AttemptResult<Vec<u8>> {
+pub(crate) fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> AttemptResult<Vec<u8>> {
     let attributes = session.get_attributes(object, &[wanted])?;
     let bytes = attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::EcPoint(value) | Attribute::Value(value) => Some(value),
@@ -244,22 +302,23 @@ fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> A
     Ok(bytes.unwrap_or_default())
 }
 
-fn public_template(name: &KeyName, kind: KeyKind) -> Vec<Attribute> {
-    let mut template = named(name);
+fn public_template(mut template: Vec<Attribute>, kind: KeyKind) -> Vec<Attribute> {
     // CKA_PRIVATE is left to the token: AWS CloudHSM accepts only `true`, and we read public keys only after a login.
-    template.push(Attribute::Verify(true));
+    template.push(Attribute::Verify(kind != KeyKind::Wrapping));
     match kind {
-        KeyKind::P384 => template.push(Attribute::EcParams(P384_OID.to_vec())),
+        KeyKind::P384 | KeyKind::Wrapping => template.push(Attribute::EcParams(P384_OID.to_vec())),
         KeyKind::MlDsa65 => template.push(Attribute::ParameterSet(MlDsaParameterSetType::ML_DSA_65.into())),
         KeyKind::MlDsa87 => template.push(Attribute::ParameterSet(MlDsaParameterSetType::ML_DSA_87.into())),
-        KeyKind::Wrapping => {}
     }
     template
 }
 
-fn private_template(name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> Vec<Attribute> {
-    let mut template = named(name);
+fn private_template(mut template: Vec<Attribute>, kind: KeyKind, profile: &DeviceProfile) -> Vec<Attribute> {
     template.extend([Attribute::Private(true), Attribute::Sensitive(true), Attribute::Extractable(false)]);
+    if kind == KeyKind::Wrapping && profile.wrapping_secret.is_some() {
+        template.extend([Attribute::Sign(false), Attribute::Derive(true)]);
+        return template;
+    }
     if kind == KeyKind::Wrapping {
         // Allow only data encryption: with CKA_WRAP, this key could be used to export the token's other keys.
         template.push(Attribute::ValueLen(WRAPPING_KEY_BYTES.into()));
@@ -274,9 +333,4 @@ fn private_template(name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> V
         template.extend(profile.keeps(OptionalAttribute::Derive).then_some(Attribute::Derive(false)));
     }
     template
-}
-
-fn named(name: &KeyName) -> Vec<Attribute> {
-    let bytes = name.as_str().as_bytes().to_vec();
-    vec![Attribute::Token(true), Attribute::Label(bytes.clone()), Attribute::Id(bytes)]
 }

@@ -2,6 +2,7 @@
 
 mod abilities;
 pub(crate) mod backoff;
+mod ecdh;
 pub mod examine;
 mod fault;
 pub mod init;
@@ -13,6 +14,7 @@ mod profile;
 mod recovery;
 mod wrapping;
 
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -31,19 +33,20 @@ use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
 use crate::pkcs11::abilities::TokenCapabilities;
+use crate::pkcs11::ecdh::WrappingSecret;
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
-use crate::pkcs11::keys::TokenPublicKey;
+use crate::pkcs11::keys::{KeyCache, SOFTWARE_KEYS, TokenPublicKey};
 use crate::pkcs11::login::{Login, find_token};
 use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::pkcs11::profile::DeviceProfile;
 use crate::pkcs11::recovery::Token;
-use crate::pkcs11::wrapping::{WrapMethod, WrappedSecret};
+use crate::pkcs11::wrapping::{WrapMethod, WrappedSecret, WrappingKey};
 use crate::release;
 use crate::settings::Pkcs11Config;
 use crate::software::{SoftwareKey, check_wrap_lengths};
 
-/// Token key that wraps the ML-DSA keys of a token without ML-DSA. Made when first needed.
-const SOFTWARE_KEYS: &str = "software-keys";
+pub use self::ecdh::check_secret_outside;
+pub use self::wrapping::wrapping_method;
 
 /// A token. Several stores of one process may use tokens of the same module; each token should have one store.
 pub struct Pkcs11KeyStore {
@@ -53,6 +56,7 @@ pub struct Pkcs11KeyStore {
     abilities: TokenCapabilities,
     /// ML-DSA keys in files, wrapped by the token. They stay in use when a firmware update brings ML-DSA to the token.
     wrapped_keys: Option<KeyFiles>,
+    ecdh_secret: Option<WrappingSecret>,
 }
 
 /// Whether the token reports a wrong PIN since the last successful login.
@@ -70,7 +74,7 @@ impl Pkcs11KeyStore {
     /// # Errors
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
-        let module = Module::load(&config.module)?;
+        let module = Module::load(&config.module, config.profile.as_deref())?;
         let (profile, abilities) = survey(&module.enter(), config).map_err(AttemptError::into_error)?;
         if !profile.tested {
             tracing::warn!(
@@ -78,9 +82,10 @@ impl Pkcs11KeyStore {
                 "Cresset has not been tested with this kind of token; run `cresset-pki token doctor` before you rely on it"
             );
         }
+        let ecdh_secret = WrappingSecret::read(config, &profile)?;
         let login = Login::new(config.token.clone(), pin);
         let sessions = config.sessions.unwrap_or(profile.sessions);
-        let token = Token::new(module, login, sessions);
+        let token = Token::new(module, login, sessions, KeyCache::new(&profile));
         token.run_once(|_| Ok(()))?;
         let wrapped_keys = match &config.software_keys {
             Some(directory) if !abilities.ml_dsa || has_wrapped_keys(&token, directory)? => {
@@ -88,15 +93,16 @@ impl Pkcs11KeyStore {
             }
             _ => None,
         };
-        Ok(Self { token, profile, sessions, abilities, wrapped_keys })
+        Ok(Self { token, profile, sessions, abilities, wrapped_keys, ecdh_secret })
     }
 
     /// Checks the module and token without logging in, and returns whether the token reports failed logins.
     pub(crate) fn look(config: &Pkcs11Config) -> Result<FailedTries, KeyStoreError> {
-        let module = Module::load(&config.module)?;
+        let module = Module::load(&config.module, config.profile.as_deref())?;
         let entered = module.enter();
         let look = || {
-            survey(&entered, config)?;
+            let (profile, _) = survey(&entered, config)?;
+            WrappingSecret::read(config, &profile)?;
             let token = entered.pkcs11().get_token_info(find_token(&entered, &config.token)?)?;
             if token.user_pin_locked() || token.user_pin_final_try() {
                 return Err(AttemptError::Final(KeyStoreError::PinLocked));
@@ -162,10 +168,6 @@ impl Pkcs11KeyStore {
                 files.key(name, kind, unseal).map(Some)
             }
         }
-    }
-
-    fn wrap_method(&self) -> WrapMethod {
-        if self.abilities.needs_derived_keys { WrapMethod::DerivedKey } else { WrapMethod::Gcm(self.profile.gcm_nonce) }
     }
 
     fn sign_pq(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
@@ -296,12 +298,33 @@ impl KeyStore for Pkcs11KeyStore {
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         check_wrap_lengths(context, secret)?;
-        self.token.run(|call| call.wrap(name, self.wrap_method(), context, secret))
+        let is_unsupported = Cell::new(false);
+        // Each method gets a call of its own, because a failure can leave an operation active in the session.
+        let wrap = |method: WrapMethod| {
+            self.token.run(|call| {
+                let wrapped = WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.wrap(method, context, secret);
+                wrapped.inspect_err(|fault| is_unsupported.set(fault.is_unsupported()))
+            })
+        };
+        if !self.abilities.needs_derived_keys {
+            let wrapped = wrap(WrapMethod::Gcm(self.profile.gcm_nonce));
+            if !is_unsupported.get() {
+                return wrapped;
+            }
+        }
+        wrap(WrapMethod::DerivedKey)
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let wrapped = WrappedSecret::parse(wrapped)?;
-        self.token.run(|call| call.unwrap(name, self.wrap_method(), context, &wrapped))
+        let open =
+            || self.token.run(|call| WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.open(context, &wrapped));
+        if let Some(secret) = open()? {
+            return Ok(secret);
+        }
+        // Either the ciphertext is bad or the token has failed. Wrapping recovers a failed token, or reports its error.
+        self.wrap(name, b"canary", &[0; 32])?;
+        open()?.ok_or_else(|| KeyStoreError::NotAuthentic { name: name.as_str().to_owned() })
     }
 
     fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {

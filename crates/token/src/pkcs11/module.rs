@@ -1,13 +1,16 @@
 //! A PKCS#11 library as the process sees it: loaded once, initialised once, re-initialised by one thread alone.
 
 use std::collections::BTreeMap;
+use std::ffi::CStr;
 use std::path::{Path, PathBuf};
+use std::ptr::NonNull;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 
 use crate::error::KeyStoreError;
+use crate::pkcs11::profile::DeviceProfile;
 
 /// Modules stay loaded and initialised until the process ends: unloading one that started threads is not safe, and
 /// C_Finalize would take it away from every other store of the process.
@@ -16,6 +19,8 @@ static LOADED: Mutex<BTreeMap<PathBuf, Arc<Module>>> = Mutex::new(BTreeMap::new(
 /// A loaded module, shared by all stores of the process that use one of its tokens.
 pub(crate) struct Module {
     pkcs11: Pkcs11,
+    /// The profile's `init_parameters`. Never freed, because the module may keep the pointer.
+    parameters: Option<&'static CStr>,
     /// Counts initialisations. Held for reading during every call and for writing while re-initialising.
     generation: RwLock<u64>,
 }
@@ -28,7 +33,8 @@ pub(crate) struct ModuleGuard<'a> {
 
 impl Module {
     /// Loads and initialises the module, or returns it if the process has it already.
-    pub(crate) fn load(path: &Path) -> Result<Arc<Self>, KeyStoreError> {
+    pub(crate) fn load(path: &Path, profile: Option<&str>) -> Result<Arc<Self>, KeyStoreError> {
+        let parameters = profile.map(DeviceProfile::named).transpose()?.and_then(|profile| profile.init_parameters);
         let failed = |reason| KeyStoreError::Module { path: path.to_owned(), reason };
         // A bare name would be looked up in LD_LIBRARY_PATH, where an attacker could plant a module that steals the PIN.
         if !path.is_absolute() {
@@ -37,11 +43,23 @@ impl Module {
         let path = path.canonicalize().map_err(|_| failed("no such file"))?;
         let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(module) = loaded.get(&path) {
+            if parameters.is_some() && parameters.as_deref() != module.parameters {
+                return Err(failed("this process already uses it with other `init_parameters`"));
+            }
             return Ok(Arc::clone(module));
         }
         let pkcs11 = Pkcs11::new(&path).map_err(|_| failed("not a PKCS#11 module"))?;
-        initialise(&pkcs11).map_err(|_| failed("C_Initialize failed; check the module's own configuration"))?;
-        let module = Arc::new(Self { pkcs11, generation: RwLock::new(1) });
+        let parameters = parameters.map(|text| &*Box::leak(text.into_boxed_c_str()));
+        initialise(&pkcs11, parameters).map_err(|error| {
+            failed(match (error, parameters) {
+                (_, Some(_)) => "C_Initialize failed; check `init_parameters` in the profile",
+                (Error::Pkcs11(RvError::ArgumentsBad, _), None) => {
+                    "C_Initialize needs parameters; use a profile with `init_parameters` (docs/reference/token-profiles.md)"
+                }
+                _ => "C_Initialize failed; check the module's own configuration",
+            })
+        })?;
+        let module = Arc::new(Self { pkcs11, parameters, generation: RwLock::new(1) });
         loaded.insert(path, Arc::clone(&module));
         Ok(module)
     }
@@ -64,7 +82,7 @@ impl Module {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiNotInitialized, _)) => {}
             Err(error) => tracing::warn!(code = super::fault::code_name(&error), "cannot finalise the PKCS#11 module"),
         }
-        initialise(&self.pkcs11)
+        initialise(&self.pkcs11, self.parameters)
     }
 }
 
@@ -78,8 +96,16 @@ impl ModuleGuard<'_> {
     }
 }
 
-fn initialise(pkcs11: &Pkcs11) -> Result<(), Error> {
-    match pkcs11.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
+fn initialise(pkcs11: &Pkcs11, parameters: Option<&'static CStr>) -> Result<(), Error> {
+    let flags = CInitializeFlags::OS_LOCKING_OK;
+    let arguments = match parameters {
+        None => CInitializeArgs::new(flags),
+        // SAFETY: the pointer refers to a NUL-terminated string that lives as long as the process. The profile states that
+        // the module reads such a string there; other modules must reject the argument with CKR_ARGUMENTS_BAD.
+        #[allow(unsafe_code, reason = "cryptoki has no safe way to set the reserved argument")]
+        Some(text) => unsafe { CInitializeArgs::new_with_reserved(flags, NonNull::from(text).cast()) },
+    };
+    match pkcs11.initialize(arguments) {
         Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => Ok(()),
         Err(error) => Err(error),
     }
@@ -90,7 +116,7 @@ mod tests {
     use super::*;
 
     fn reason(path: &str) -> &'static str {
-        match Module::load(Path::new(path)) {
+        match Module::load(Path::new(path), None) {
             Err(KeyStoreError::Module { reason, .. }) => reason,
             _ => "loaded",
         }

@@ -1,5 +1,7 @@
 //! Device profiles, which describe the quirks of each token model.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CString;
 use std::io::Read;
 use std::path::Path;
 
@@ -9,20 +11,23 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use serde::Deserialize;
 
 use crate::error::KeyStoreError;
+use crate::keystore::KeyName;
+use crate::pin::PinSource;
 
 const PROFILE_BYTES_MAX: u64 = 16 << 10;
 
-const PROFILES: [&str; 5] = [
+const PROFILES: [&str; 6] = [
     include_str!("profiles/generic.toml"),
     include_str!("profiles/softhsm2.toml"),
     include_str!("profiles/kryoptic.toml"),
     include_str!("profiles/token-nonce.toml"),
     include_str!("profiles/luna-fips.toml"),
+    include_str!("profiles/tpm2.toml"),
 ];
 
 /// The quirks of a device.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub(crate) struct DeviceProfile {
     pub(crate) name: String,
     /// Whether the test suite runs against such a device.
@@ -36,8 +41,31 @@ pub(crate) struct DeviceProfile {
     /// Attributes that the device refuses in templates.
     pub(crate) omit: Vec<OptionalAttribute>,
     /// Vendor-defined numbers for mechanisms that the device supported before PKCS#11 3.2 standardised them.
-    #[serde(default)]
     pub(crate) mechanisms: VendorMechanisms,
+    /// Text for the reserved argument of C_Initialize, from which NSS takes its configuration.
+    pub(crate) init_parameters: Option<CString>,
+    /// For a device without AES: the secret that is combined with ECDH.
+    pub(crate) wrapping_secret: Option<PinSource>,
+    /// For a card with fixed key slots: the one-byte CKA_ID of each key, by name.
+    pub(crate) key_ids: BTreeMap<String, u8>,
+}
+
+impl Default for DeviceProfile {
+    fn default() -> Self {
+        Self {
+            name: "custom".to_owned(),
+            tested: false,
+            manufacturers: Vec::new(),
+            ml_dsa: MlDsaUse::WhenListed,
+            gcm_nonce: GcmNonce::Caller,
+            sessions: 4,
+            omit: Vec::new(),
+            mechanisms: VendorMechanisms::default(),
+            init_parameters: None,
+            wrapping_secret: None,
+            key_ids: BTreeMap::new(),
+        }
+    }
 }
 
 /// Vendor-defined mechanism numbers. `None` selects the PKCS#11 3.2 number.
@@ -130,8 +158,21 @@ fn read(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
     let mut text = String::new();
     let file = std::fs::File::open(path).and_then(|file| file.take(PROFILE_BYTES_MAX).read_to_string(&mut text));
     file.map_err(|source| KeyStoreError::File { path: path.to_owned(), source })?;
-    toml::from_str(&text)
-        .map_err(|error| KeyStoreError::BadProfile { path: path.to_owned(), reason: error.message().to_owned() })
+    let invalid = |reason: &str| KeyStoreError::BadProfile { path: path.to_owned(), reason: reason.to_owned() };
+    let profile: DeviceProfile = toml::from_str(&text).map_err(|error| invalid(error.message()))?;
+    for name in profile.key_ids.keys() {
+        KeyName::new(name.as_str()).map_err(|error| invalid(&error.to_string()))?;
+    }
+    // Destroying one of two such keys would destroy the other.
+    if profile.key_ids.values().collect::<BTreeSet<_>>().len() < profile.key_ids.len() {
+        return Err(invalid("two keys in `key_ids` have the same id"));
+    }
+    // The signer process reads the secret again after each restart, without a terminal.
+    match &profile.wrapping_secret {
+        None | Some(PinSource::Credential(_)) => Ok(profile),
+        Some(PinSource::File(file)) if file.path.is_absolute() => Ok(profile),
+        Some(_) => Err(invalid("`wrapping_secret` must be a credential, or a file with an absolute path")),
+    }
 }
 
 fn all() -> impl Iterator<Item = DeviceProfile> {
@@ -156,6 +197,20 @@ mod tests {
         assert_eq!(DeviceProfile::for_manufacturer("SoftHSM").unwrap().name, "softhsm2");
         assert_eq!(DeviceProfile::for_manufacturer("Acme Corp").unwrap().name, "generic");
         assert!(!DeviceProfile::named("token-nonce").unwrap().keeps(OptionalAttribute::Derive));
+    }
+
+    #[test]
+    fn invalid_card_settings_are_rejected() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in [
+            "key_ids = { wrap = 3, doctor-wrap = 3 }",
+            "key_ids = { Wrap = 3 }",
+            "wrapping_secret = { source = 'prompt' }",
+            "wrapping_secret = { source = 'file', path = 'secret' }",
+        ] {
+            std::fs::write(file.path(), text).unwrap();
+            assert!(matches!(read(file.path()), Err(KeyStoreError::BadProfile { .. })), "{text}");
+        }
     }
 
     #[test]

@@ -23,14 +23,17 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    pub(crate) fn new(module: std::sync::Arc<Module>, login: Login, sessions: u16) -> Self {
+    pub(crate) fn new(module: std::sync::Arc<Module>, login: Login, sessions: u16, keys: KeyCache) -> Self {
         let pool = SessionPool::new(sessions);
-        let keys = KeyCache::default();
         Self { module, login, pool, keys, backoff: Mutex::default(), health: KeyStoreHealth::default() }
     }
 
     pub(crate) fn trouble(&self) -> Option<&'static str> {
         self.health.trouble()
+    }
+
+    pub(crate) fn end_backoff(&self) {
+        self.backoff().reset();
     }
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the

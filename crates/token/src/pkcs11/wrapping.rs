@@ -7,21 +7,24 @@
 //! | `0x01` | 12-byte nonce, ciphertext, tag | AES-GCM on the token |
 //! | `0x10` | 16-byte nonce, ciphertext, tag | AES-GCM on a token that appends its own nonce |
 //! | `0x20` | 32-byte salt, a secret in format `0x01` | AES-GCM in software, under a key that the token derives from the salt |
+//! | `0x30` | 97-byte point, a secret in format `0x01` | AES-GCM in software, under a key from ECDH and a separate secret |
 
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, NONCE_LEN, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA384, Salt};
 use aws_lc_rs::rand::fill;
+use cresset_protocol::signing::P384PublicKey;
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
-use cryptoki::object::ObjectHandle;
+use cryptoki::session::Session;
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
+use crate::pkcs11::ecdh::WrappingSecret;
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
-use crate::pkcs11::keys::TokenCall;
+use crate::pkcs11::keys::{TokenCall, TokenKey, TokenPublicKey};
 use crate::pkcs11::profile::GcmNonce;
 use crate::software::{SECRET_BYTES_MAX, SoftwareKey, WrappedParts, random_nonce};
 
@@ -30,13 +33,24 @@ const TAG_BYTES: usize = 16;
 const LONG_NONCE_FORMAT: u8 = 0x10;
 const LONG_NONCE_BYTES: usize = 16;
 const DERIVED_KEY_FORMAT: u8 = 0x20;
+const ECDH_FORMAT: u8 = 0x30;
+const BLOCK_BYTES: usize = 16;
 /// Length of the key derivation salt: two AES blocks.
 const SALT_BYTES: usize = 32;
 const DERIVED_KEY_LABEL: &[u8] = b"cresset token wrapping key v1";
 /// What the buffer holds before the token writes its nonce into it.
 const UNWRITTEN: [u8; NONCE_LEN] = [0; NONCE_LEN];
 
-/// How a token wraps new secrets.
+/// Describes, for an operator, how a token wrapped a secret.
+pub fn wrapping_method(wrapped: &[u8]) -> &'static str {
+    match wrapped.first() {
+        Some(&DERIVED_KEY_FORMAT) => "keys that the token derives with AES-CBC or AES-ECB",
+        Some(&ECDH_FORMAT) => "ECDH on the token and a separate secret",
+        _ => "AES-GCM",
+    }
+}
+
+/// How an AES key wraps new secrets.
 #[derive(Clone, Copy)]
 pub(crate) enum WrapMethod {
     /// With its own AES-GCM.
@@ -49,6 +63,7 @@ pub(crate) enum WrapMethod {
 pub(crate) enum WrappedSecret<'a> {
     Gcm { nonce: Vec<u8>, ciphertext: &'a [u8] },
     DerivedKey { salt: &'a [u8; SALT_BYTES], inner: WrappedParts<'a> },
+    Ecdh { point: &'a [u8], inner: WrappedParts<'a> },
 }
 
 impl<'a> WrappedSecret<'a> {
@@ -65,6 +80,10 @@ impl<'a> WrappedSecret<'a> {
                 let (salt, inner) = rest.split_first_chunk().ok_or_else(bad)?;
                 Ok(Self::DerivedKey { salt, inner: WrappedParts::parse(inner).map_err(|_| bad())? })
             }
+            Some((&ECDH_FORMAT, rest)) => {
+                let (point, inner) = rest.split_at_checked(P384PublicKey::LEN).ok_or_else(bad)?;
+                Ok(Self::Ecdh { point, inner: WrappedParts::parse(inner).map_err(|_| bad())? })
+            }
             _ => {
                 let parts = WrappedParts::parse(wrapped)?;
                 Ok(Self::Gcm { nonce: parts.nonce.to_vec(), ciphertext: parts.ciphertext })
@@ -73,48 +92,62 @@ impl<'a> WrappedSecret<'a> {
     }
 }
 
-impl TokenCall<'_> {
+/// A wrapping key, for the duration of one token call.
+pub(crate) struct WrappingKey<'a> {
+    session: &'a Session,
+    name: &'a KeyName,
+    key: TokenKey,
+    ecdh_secret: Option<&'a WrappingSecret>,
+}
+
+impl<'a> WrappingKey<'a> {
+    pub(crate) fn find(
+        call: &TokenCall<'a>,
+        name: &'a KeyName,
+        ecdh_secret: Option<&'a WrappingSecret>,
+    ) -> AttemptResult<Self> {
+        Ok(Self { session: call.session, name, key: call.key(name, KeyKind::Wrapping)?, ecdh_secret })
+    }
+
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
-    pub(crate) fn wrap(&self, name: &KeyName, by: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
-        let key = self.key(name, KeyKind::Wrapping)?.handle;
-        let wrapped = self.encrypt(name, key, by, context, secret)?;
-        let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty(name, "ciphertext"))?;
-        match self.decrypt(name, key, context, &parsed)? {
+    pub(crate) fn wrap(&self, by: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
+        let wrapped = self.encrypt(by, context, secret)?;
+        let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty(self.name, "ciphertext"))?;
+        match self.decrypt(context, &parsed)? {
             Some(again) if again.as_slice() == secret => Ok(wrapped),
-            _ => Err(faulty(name, "ciphertext")),
+            _ => Err(faulty(self.name, "ciphertext")),
         }
     }
 
-    pub(crate) fn unwrap(
+    /// Returns `None` if the secret may be corrupt or from another key. Tokens report that with all kinds of errors, which
+    /// must not start a recovery: a bad ciphertext could then make us re-initialise the module.
+    pub(crate) fn open(
         &self,
-        name: &KeyName,
-        by: WrapMethod,
         context: &[u8],
         wrapped: &WrappedSecret<'_>,
-    ) -> AttemptResult<Zeroizing<Vec<u8>>> {
-        let key = self.key(name, KeyKind::Wrapping)?.handle;
-        let not_authentic = || AttemptError::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() });
-        match self.decrypt(name, key, context, wrapped) {
-            Err(AttemptError::Token(Error::Pkcs11(code, _)))
-                if may_mean_bad_tag(code) && matches!(wrapped, WrappedSecret::Gcm { .. }) =>
-            {
-                // Tokens report a wrong tag with all kinds of errors. If the key still works, the ciphertext is bad;
-                // otherwise a bad ciphertext could make us re-initialise the module.
-                self.encrypt(name, key, by, context, b"canary")?;
-                Err(not_authentic())
-            }
-            result => result?.ok_or_else(not_authentic),
+    ) -> AttemptResult<Option<Zeroizing<Vec<u8>>>> {
+        match self.decrypt(context, wrapped) {
+            Err(AttemptError::Token(Error::Pkcs11(code, _))) if may_mean_bad_tag(code) => Ok(None),
+            result => result,
         }
     }
 
-    fn encrypt(
-        &self,
-        name: &KeyName,
-        key: ObjectHandle,
-        by: WrapMethod,
-        context: &[u8],
-        secret: &[u8],
-    ) -> AttemptResult<Vec<u8>> {
+    fn ecdh_secret(&self) -> Result<&WrappingSecret, KeyStoreError> {
+        self.ecdh_secret
+            .ok_or(KeyStoreError::Unsupported { what: "`wrapping_secret` in its profile, which its ECDH key needs" })
+    }
+
+    fn encrypt(&self, by: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
+        let name = self.name;
+        let key = self.key.handle;
+        let in_software = |format: u8, header: &[u8], derived: SoftwareKey| -> AttemptResult<Vec<u8>> {
+            let inner = derived.wrap(context, secret).ok_or(KeyStoreError::Library { what: "wrapping" })??;
+            Ok([&[format], header, &inner].concat())
+        };
+        if let TokenPublicKey::Ecdh(public) = &self.key.public {
+            let (point, derived) = self.ecdh_secret()?.new_key(public)?;
+            return in_software(ECDH_FORMAT, &point, derived);
+        }
         let gcm = |nonce: &mut [u8]| {
             self.session.encrypt(&Mechanism::AesGcm(GcmParams::new(nonce, context, TAG_BITS.into())?), key, secret)
         };
@@ -142,39 +175,57 @@ impl TokenCall<'_> {
             WrapMethod::DerivedKey => {
                 let mut salt = [0; SALT_BYTES];
                 fill(&mut salt).map_err(|_| KeyStoreError::Library { what: "random bytes" })?;
-                let inner = self.derive(name, key, &salt)?.wrap(context, secret);
-                let inner = inner.ok_or(KeyStoreError::Library { what: "wrapping" })??;
-                Ok([&[DERIVED_KEY_FORMAT], salt.as_slice(), &inner].concat())
+                in_software(DERIVED_KEY_FORMAT, &salt, self.derive(&salt)?)
             }
         }
     }
 
     /// Decrypts a wrapped secret. A wrong tag gives `None` if software checks it, and an error if the token does.
-    fn decrypt(
-        &self,
-        name: &KeyName,
-        key: ObjectHandle,
-        context: &[u8],
-        wrapped: &WrappedSecret<'_>,
-    ) -> AttemptResult<Option<Zeroizing<Vec<u8>>>> {
-        match wrapped {
-            WrappedSecret::Gcm { nonce, ciphertext } => {
+    fn decrypt(&self, context: &[u8], wrapped: &WrappedSecret<'_>) -> AttemptResult<Option<Zeroizing<Vec<u8>>>> {
+        let key = self.key.handle;
+        match (wrapped, &self.key.public) {
+            (WrappedSecret::Gcm { nonce, ciphertext }, TokenPublicKey::Wrapping) => {
                 let mut nonce = nonce.clone();
                 let params = GcmParams::new(&mut nonce, context, TAG_BITS.into())?;
                 Ok(Some(Zeroizing::new(self.session.decrypt(&Mechanism::AesGcm(params), key, ciphertext)?)))
             }
-            WrappedSecret::DerivedKey { salt, inner } => {
-                Ok(self.derive(name, key, salt)?.unwrap(context, inner).flatten())
+            (WrappedSecret::DerivedKey { salt, inner }, TokenPublicKey::Wrapping) => {
+                Ok(self.derive(salt)?.unwrap(context, inner).flatten())
             }
+            (WrappedSecret::Ecdh { point, inner }, TokenPublicKey::Ecdh(public)) => {
+                let derived = self.ecdh_secret()?.recover_key(self.session, key, public, point)?;
+                Ok(derived.and_then(|derived| derived.unwrap(context, inner)).flatten())
+            }
+            // Another kind of key wrapped it, for example on the former token.
+            _ => Ok(None),
         }
     }
 
+    /// Encrypts the salt with AES-CBC and a zero IV. Without that mechanism, chains AES-ECB to the same result.
+    fn encrypt_salt(&self, salt: &[u8; SALT_BYTES]) -> AttemptResult<Zeroizing<Vec<u8>>> {
+        match self.session.encrypt(&Mechanism::AesCbc([0; BLOCK_BYTES]), self.key.handle, salt) {
+            Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => {}
+            result => return Ok(Zeroizing::new(result?)),
+        }
+        let mut output = Zeroizing::new(Vec::with_capacity(SALT_BYTES));
+        let mut previous = Zeroizing::new(vec![0_u8; BLOCK_BYTES]);
+        for block in salt.chunks(BLOCK_BYTES) {
+            let input = Zeroizing::new(block.iter().zip(previous.iter()).map(|(a, b)| a ^ b).collect::<Vec<u8>>());
+            previous = Zeroizing::new(self.session.encrypt(&Mechanism::AesEcb, self.key.handle, &input)?);
+            if previous == input {
+                return Err(faulty(self.name, "ciphertext"));
+            }
+            output.extend_from_slice(previous.as_slice());
+        }
+        Ok(output)
+    }
+
     /// Derives the key for one secret. The token only encrypts, without padding, so there is no padding oracle.
-    fn derive(&self, name: &KeyName, key: ObjectHandle, salt: &[u8; SALT_BYTES]) -> AttemptResult<SoftwareKey> {
-        let material = Zeroizing::new(self.session.encrypt(&Mechanism::AesCbc([0; 16]), key, salt)?);
+    fn derive(&self, salt: &[u8; SALT_BYTES]) -> AttemptResult<SoftwareKey> {
+        let material = self.encrypt_salt(salt)?;
         // The salt is public: a token that returns it, or an untouched buffer, would protect nothing.
         if material.len() != SALT_BYTES || material.as_slice() == salt || material.as_slice() == [0; SALT_BYTES] {
-            return Err(faulty(name, "ciphertext"));
+            return Err(faulty(self.name, "ciphertext"));
         }
         let extracted = Salt::new(HKDF_SHA384, salt).extract(&material);
         let expanded = extracted.expand(&[DERIVED_KEY_LABEL], &AES_256_GCM);

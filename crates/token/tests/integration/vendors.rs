@@ -1,8 +1,14 @@
 //! Vendors' HSMs, imitated by `testnet/shim/vendor_token.c` in front of the software token.
 
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+
 use crate::support::{TestModule, USER_PIN, name, pin, softhsm, softtoken};
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_token::{KeyStore, KeyStoreError, Pkcs11Config, TokenCheckStatus, TokenDiagnostics};
+use cresset_token::{
+    HandoverKeyStore, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Pkcs11KeyStore, TokenCheckStatus,
+    TokenDiagnostics, TokenSelector, check_secret_outside,
+};
 
 /// A token behind the shim, which imitates nothing yet.
 fn token(module: TestModule) -> (TestModule, Pkcs11Config) {
@@ -71,6 +77,118 @@ fn nethsm_wraps_without_gcm() {
     // A firmware that gains AES-GCM.
     imitate(&module, "");
     assert_eq!(module.open(&config).unwrap(&key, b"context", &earlier).unwrap().as_slice(), b"secret");
+}
+
+#[test]
+fn ecb_derives_the_same_keys_as_cbc() {
+    let Some(module) = softhsm() else { return };
+    let (module, config) = token(module);
+    let key = name("earlier");
+    imitate(&module, "nethsm");
+    let store = module.open(&config);
+    store.generate_wrapping(&key).unwrap();
+    let earlier = store.wrap(&key, b"context", b"secret").unwrap();
+
+    imitate(&module, "ecb-only");
+    let store = module.open(&config);
+    assert_eq!(store.unwrap(&key, b"context", &earlier).unwrap().as_slice(), b"secret");
+    crate::support::suite(&store);
+}
+
+/// Writes a profile with this `wrapping_secret` and further settings.
+fn card_profile(module: &TestModule, config: &Pkcs11Config, secret: &str, settings: &str) -> Pkcs11Config {
+    let file = module.directory.join("secret");
+    std::fs::write(&file, secret).unwrap();
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
+    let profile = module.directory.join("card.toml");
+    let text = format!("wrapping_secret = {{ source = 'file', path = '{}' }}\n{settings}", file.display());
+    std::fs::write(&profile, text).unwrap();
+    with_profile(config, profile.to_str().unwrap())
+}
+
+#[test]
+fn a_card_without_aes_needs_both_its_key_and_the_secret() {
+    let Some(module) = softhsm() else { return };
+    let (module, config) = token(module);
+    let key = name("wrap");
+    imitate(&module, "card");
+    assert!(module.open(&config).generate_wrapping(&key).unwrap_err().to_string().contains("wrapping_secret"));
+
+    let card = card_profile(&module, &config, &"1f".repeat(32), "");
+    let store = module.open(&card);
+    crate::support::suite(&store);
+    store.generate_wrapping(&key).unwrap();
+    let wrapped = store.wrap(&key, b"context", b"secret").unwrap();
+    assert_eq!(wrapped[0], 0x30);
+    assert_eq!(module.open(&card).unwrap(&key, b"context", &wrapped).unwrap().as_slice(), b"secret");
+    assert!(
+        module.open(&config).unwrap(&key, b"context", &wrapped).unwrap_err().to_string().contains("wrapping_secret")
+    );
+    let other_secret = module.open(&card_profile(&module, &config, &"2f".repeat(32), ""));
+    assert!(matches!(other_secret.unwrap(&key, b"context", &wrapped), Err(KeyStoreError::NotAuthentic { .. })));
+    store.destroy(&key).unwrap();
+    store.generate_wrapping(&key).unwrap();
+    assert!(matches!(store.unwrap(&key, b"context", &wrapped), Err(KeyStoreError::NotAuthentic { .. })));
+
+    let error = check_secret_outside(&KeyStoreConfig::Pkcs11(card), &module.directory).unwrap_err();
+    assert!(error.to_string().contains("backed up"), "{error}");
+    let short = Pkcs11KeyStore::open(&card_profile(&module, &config, "1234", ""), pin(USER_PIN));
+    assert!(matches!(short, Err(KeyStoreError::BadProfile { .. })));
+}
+
+#[test]
+fn secrets_move_between_a_card_and_an_aes_token() {
+    let Some(module) = softhsm() else { return };
+    let aes = Arc::new(module.open(&module.token("aes")));
+    let card = Arc::new(module.open(&card_profile(&module, &module.token("card"), &"1f".repeat(32), "")));
+    let key = name("wrap");
+    aes.generate_wrapping(&key).unwrap();
+    card.generate_wrapping(&key).unwrap();
+    for (next, former) in [(aes.clone(), card.clone()), (card, aes)] {
+        let wrapped = former.wrap(&key, b"context", b"secret").unwrap();
+        let both = HandoverKeyStore::new(next, former);
+        assert_eq!(both.unwrap(&key, b"context", &wrapped).unwrap().as_slice(), b"secret");
+    }
+}
+
+#[test]
+fn fixed_slots_are_used_and_never_overwritten_by_the_doctor() {
+    let Some(module) = softhsm() else { return };
+    let config = module.token("hub");
+    let secret = "1f".repeat(32);
+    let store = module.open(&card_profile(&module, &config, &secret, "key_ids = { tls = 5 }"));
+    store.generate_p384(&name("tls")).unwrap();
+    assert!(store.generate_p384(&name("tls-2")).unwrap_err().to_string().contains("no entry for the key `tls-2`"));
+
+    let card = card_profile(&module, &config, &secret, "key_ids = { doctor-p384 = 5 }");
+    let checks = TokenDiagnostics::begin(&module.path, None, card.profile).unwrap().try_out(pin(USER_PIN));
+    assert_eq!(checks.last().unwrap().finding, "the slot for `doctor-p384` is not empty");
+    store.sign_p384(&name("tls"), b"message").unwrap();
+}
+
+#[test]
+fn the_doctor_removes_its_keys_after_a_device_error() {
+    let Some(module) = softhsm() else { return };
+    let (module, config) = token(module);
+    imitate(&module, "broken-aes");
+    let checks = TokenDiagnostics::begin(&module.path, None, None).unwrap().try_out(pin(USER_PIN));
+    assert!(checks.iter().any(|check| check.verdict == TokenCheckStatus::Fail), "{checks:?}");
+    for key in ["doctor-p384", "doctor-wrap"] {
+        assert!(matches!(module.open(&config).p384(&name(key)), Err(KeyStoreError::NotFound { .. })), "{key}");
+    }
+}
+
+#[test]
+fn the_doctor_continues_after_malformed_token_information() {
+    let Some(module) = softhsm() else { return };
+    let (module, _) = token(module);
+    imitate(&module, "opencryptoki");
+    for selector in [None, Some(TokenSelector::Label("hub".into()))] {
+        let checks = TokenDiagnostics::begin(&module.path, selector, None).unwrap().look().unwrap();
+        for expected in ["C_GetTokenInfo failed", "no CKM_ECDSA"] {
+            assert!(checks.iter().any(|check| check.finding.contains(expected)), "{checks:?}");
+        }
+    }
 }
 
 mod softtoken {

@@ -48,6 +48,9 @@ pub(super) fn check(config: &Config, home: &DataDir) -> Vec<Finding> {
         return findings;
     }
     findings.push(Finding::ok("keys", "tls, auth, log (both), wrap"));
+    if let Ok(wrapped) = keys.wrap(&names.wrapping, PROBE, &[0; 32]) {
+        findings.push(Finding::ok("wrapping", cresset_token::wrapping_method(&wrapped)));
+    }
     findings.push(signing(&*keys, &names));
     findings.push(encryption(home, &*keys, &names));
     findings.extend(stores.former.as_ref().map(|former| former_token(home, &*stores.current, &**former)));
@@ -176,7 +179,7 @@ fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Findi
         Err(DataDirError::KeyStore(error)) => Finding::fail(
             CHECK,
             error.to_string(),
-            "they were wrapped by another token; without that token, envelopes to this hub cannot be decrypted",
+            "they were wrapped by another token or with another `wrapping_secret`; without it, envelopes to this hub cannot be decrypted",
         ),
         Err(error) => Finding::fail(CHECK, error.to_string(), "docs/reference/data-directory.md says what can be done"),
     }
@@ -192,6 +195,7 @@ fn remedy(error: &KeyStoreError) -> &'static str {
         KeyStoreError::NoToken { .. } | KeyStoreError::AmbiguousToken { .. } => {
             "[keys] token must match exactly one token"
         }
+        KeyStoreError::BadProfile { .. } => "correct the profile; see docs/reference/token-profiles.md",
         KeyStoreError::Permissions { .. } => "give the directory mode 0700 and its files 0600",
         _ => "check [keys] in the configuration, and the token itself",
     }

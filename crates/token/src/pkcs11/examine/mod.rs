@@ -33,7 +33,7 @@ impl TokenDiagnostics {
     /// # Errors
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::AmbiguousToken`] with the labels to choose from.
     pub fn begin(module: &Path, token: Option<TokenSelector>, profile: Option<String>) -> Result<Self, KeyStoreError> {
-        let loaded = Module::load(module)?;
+        let loaded = Module::load(module, profile.as_deref())?;
         let entered = loaded.enter();
         let token = token.map_or_else(|| only_token(&entered), Ok).map_err(AttemptError::into_error)?;
         let quirks = super::profile(&entered, profile.as_deref()).map_err(AttemptError::into_error)?;
@@ -55,7 +55,12 @@ impl TokenDiagnostics {
     /// [`KeyStoreError::NoToken`], or any error of the module.
     pub fn look(&self) -> Result<Vec<TokenCheck>, KeyStoreError> {
         let entered = self.module.enter();
-        let slot = find_token(&entered, &self.config.token).map_err(AttemptError::into_error)?;
+        // A token whose label cannot be read may be the one that was asked for.
+        let slot = find_token(&entered, &self.config.token).or_else(|fault| match (&fault, &self.config.token) {
+            (AttemptError::NoToken(_), TokenSelector::Label(_)) => unreadable_token(&entered).ok_or(fault),
+            _ => Err(fault),
+        });
+        let slot = slot.map_err(AttemptError::into_error)?;
         said::checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
     }
 
@@ -65,18 +70,26 @@ impl TokenDiagnostics {
     }
 }
 
+fn unreadable_token(entered: &ModuleGuard<'_>) -> Option<Slot> {
+    let slots = entered.pkcs11().get_slots_with_token().ok()?;
+    slots.into_iter().find(|slot| entered.pkcs11().get_token_info(*slot).is_err())
+}
+
 /// Selects a default token: the only initialised one, or else the first empty one.
 fn only_token(entered: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
     let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
     for slot in entered.pkcs11().get_slots_with_token()? {
-        tokens.push((slot, entered.pkcs11().get_token_info(slot)?));
+        tokens.extend(entered.pkcs11().get_token_info(slot).ok().map(|token| (slot, token)));
     }
     let ready: Vec<_> = tokens.iter().filter(|(_, token)| token.token_initialized()).collect();
     match (ready.as_slice(), tokens.first()) {
         // Some modules give a token another slot with every start.
         ([(_, token)], _) if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
         ([(slot, _)], _) | ([], Some((slot, _))) => Ok(TokenSelector::Slot(slot.id())),
-        ([], None) => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
+        ([], None) => match unreadable_token(entered) {
+            Some(slot) => Ok(TokenSelector::Slot(slot.id())),
+            None => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
+        },
         (several, _) => {
             let labels: Vec<_> = several.iter().map(|(_, token)| format!("`{}`", token.label())).collect();
             let selector = format!("this module; choose one of {}", labels.join(", "));

@@ -6,6 +6,7 @@ use cryptoki::slot::{Limit, Slot, TokenInfo};
 
 use super::TokenCheck;
 use crate::pkcs11::abilities::TokenCapabilities;
+use crate::pkcs11::fault::code_name;
 use crate::pkcs11::module::ModuleGuard;
 use crate::pkcs11::profile::DeviceProfile;
 
@@ -13,20 +14,33 @@ use crate::pkcs11::profile::DeviceProfile;
 const P384_BITS: usize = 384;
 
 pub(super) fn checks(entered: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
-    let token = entered.pkcs11().get_token_info(slot)?;
-    let mut checks = vec![module(entered, profile)?, identity(slot, &token)];
-    if !token.token_initialized() {
-        // Some modules list no mechanisms for an uninitialised token.
-        return Ok(checks);
+    let mut checks = vec![module(entered, profile)?];
+    match entered.pkcs11().get_token_info(slot) {
+        Ok(token) if token.token_initialized() => {
+            checks.extend([identity(slot, &token), pin(&token), sessions(&token, profile)]);
+        }
+        Ok(token) => {
+            // Some modules list no mechanisms for an uninitialised token.
+            checks.push(identity(slot, &token));
+            return Ok(checks);
+        }
+        Err(error) => checks.push(failed_call("token", "C_GetTokenInfo", slot, &error)),
     }
-    checks.push(pin(&token));
-    checks.push(sessions(&token, profile));
-    let listed = entered.pkcs11().get_mechanism_list(slot)?;
-    checks.push(p384(entered, slot, &listed)?);
-    let abilities = TokenCapabilities::of(entered, slot, profile)?;
-    checks.push(wrapping(&listed, abilities));
-    checks.push(ml_dsa(abilities));
+    match entered.pkcs11().get_mechanism_list(slot) {
+        Ok(listed) => checks.extend([
+            p384(entered, slot, &listed)
+                .unwrap_or_else(|error| failed_call("p-384", "C_GetMechanismInfo", slot, &error)),
+            wrapping(&listed, profile),
+            ml_dsa(TokenCapabilities::of(entered, slot, profile)?),
+        ]),
+        Err(error) => checks.push(failed_call("mechanisms", "C_GetMechanismList", slot, &error)),
+    }
     Ok(checks)
+}
+
+fn failed_call(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {
+    let finding = format!("{function} failed for slot {}: {}", slot.id(), code_name(error));
+    TokenCheck::fail(check, finding, "check the device's own log, or try a newer version of its module")
 }
 
 fn module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
@@ -130,23 +144,22 @@ fn p384(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Resu
     Ok(TokenCheck::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))
 }
 
-fn wrapping(listed: &[MechanismType], abilities: TokenCapabilities) -> TokenCheck {
-    const NEEDED: [(MechanismType, &str); 2] =
-        [(MechanismType::AES_KEY_GEN, "CKM_AES_KEY_GEN"), (MechanismType::AES_GCM, "CKM_AES_GCM")];
-    if abilities.needs_derived_keys && listed.contains(&MechanismType::AES_KEY_GEN) {
-        return TokenCheck::ok(
-            "wrapping",
-            "CKM_AES_KEY_GEN, CKM_AES_CBC; the token derives a key for each wrapped secret",
-        );
+/// Only warns, because mechanism lists are unreliable. The test after the login decides.
+fn wrapping(listed: &[MechanismType], profile: &DeviceProfile) -> TokenCheck {
+    const AES: [(MechanismType, &str); 3] = [
+        (MechanismType::AES_GCM, "CKM_AES_GCM"),
+        (MechanismType::AES_CBC, "CKM_AES_CBC"),
+        (MechanismType::AES_ECB, "CKM_AES_ECB"),
+    ];
+    const ECDH: [(MechanismType, &str); 1] = [(MechanismType::ECDH1_DERIVE, "CKM_ECDH1_DERIVE")];
+    let usable: &[(MechanismType, &str)] = if profile.wrapping_secret.is_some() { &ECDH } else { &AES };
+    let found: Vec<_> =
+        usable.iter().filter(|(mechanism, _)| listed.contains(mechanism)).map(|(_, name)| *name).collect();
+    if found.is_empty() {
+        let remedy = "hubs and officers need AES, or ECDH and a profile with `wrapping_secret`";
+        return TokenCheck::warn("wrapping", format!("no {}", missing(listed, usable).unwrap_or_default()), remedy);
     }
-    match missing(listed, &NEEDED) {
-        None => TokenCheck::ok("wrapping", "CKM_AES_KEY_GEN, CKM_AES_GCM"),
-        Some(missing) => TokenCheck::fail(
-            "wrapping",
-            format!("no {missing}"),
-            "encryption keys are kept under an AES key of the token: this needs another device or firmware",
-        ),
-    }
+    TokenCheck::ok("wrapping", found.join(", "))
 }
 
 fn ml_dsa(abilities: TokenCapabilities) -> TokenCheck {

@@ -8,9 +8,12 @@ use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
 use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
+use crate::pkcs11::keys::{DOCTOR_WRAP, SOFTWARE_KEYS, WRAP};
 use crate::pkcs11::profile::{GcmNonce, OptionalAttribute};
+use crate::pkcs11::wrapping::wrapping_method;
 use crate::settings::Pkcs11Config;
 
+const WRAPPING_KEYS: &str = "wrapping keys";
 const MESSAGE: &[u8] = b"cresset token doctor: not a message of any protocol";
 /// The signing rate is measured for this long, or until `ENOUGH` signatures are made.
 const COUNTING: Duration = Duration::from_secs(1);
@@ -33,6 +36,14 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
         Err(error) => return vec![TokenCheck::fail("login", error.to_string(), remedy(&error))],
     };
     let mut checks = vec![TokenCheck::ok("login", "accepted")];
+    // A key in a fixed slot has no name of its own, so it may be one that the card's owner needs.
+    for name in names.all().into_iter().filter(|name| store.profile.key_ids.contains_key(name.as_str())) {
+        if !matches!(store.token.run(|call| call.exists(name)), Ok(false)) {
+            let finding = format!("the slot for `{}` is not empty", name.as_str());
+            checks.push(TokenCheck::fail("key slots", finding, "give it a free slot in `key_ids`"));
+            return checks;
+        }
+    }
     // Remove keys left by an interrupted run.
     let mut left = names.destroy(&store);
     if left.is_ok() {
@@ -41,6 +52,8 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
         if store.abilities.ml_dsa {
             checks.push(ml_dsa(&store, &names));
         }
+        // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
+        store.token.end_backoff();
         left = names.destroy(&store);
     }
     checks.push(match left {
@@ -58,16 +71,19 @@ impl TestKeyNames {
     fn new() -> Result<Self, KeyStoreError> {
         Ok(Self {
             p384: KeyName::new("doctor-p384")?,
-            wrapping: KeyName::new("doctor-wrap")?,
+            wrapping: KeyName::new(DOCTOR_WRAP)?,
             ml_dsa_65: KeyName::new("doctor-ml-dsa-65")?,
             ml_dsa_87: KeyName::new("doctor-ml-dsa-87")?,
         })
     }
 
-    fn destroy(&self, store: &Pkcs11KeyStore) -> Result<(), KeyStoreError> {
+    fn all(&self) -> [&KeyName; 4] {
         [&self.p384, &self.wrapping, &self.ml_dsa_65, &self.ml_dsa_87]
-            .into_iter()
-            .try_for_each(|name| store.destroy(name))
+    }
+
+    /// Tries every key, even after an error.
+    fn destroy(&self, store: &Pkcs11KeyStore) -> Result<(), KeyStoreError> {
+        self.all().map(|name| store.destroy(name)).into_iter().collect()
     }
 }
 
@@ -100,30 +116,29 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
 }
 
 fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
-    const CHECK: &str = "wrapping keys";
     let made = store.generate_wrapping(name).or_else(|error| {
         store.profile.omit.extend([OptionalAttribute::Wrap, OptionalAttribute::Unwrap]);
         store.destroy(name)?;
         store.generate_wrapping(name).map_err(|_| error)
     });
-    if let Err(error) = made {
-        return TokenCheck::fail(CHECK, error.to_string(), remedy(&error));
+    match made {
+        Ok(()) => {}
+        Err(error @ KeyStoreError::Unsupported { .. }) => return vendor_keys(store, &error),
+        Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
     }
-    let wraps = |store: &Pkcs11KeyStore| {
-        let wrapped = store.wrap(name, MESSAGE, &[7; 32])?;
-        store.unwrap(name, MESSAGE, &wrapped).map(drop)
-    };
     let profiled = store.profile.gcm_nonce;
-    if let Err(error) = wraps(store) {
+    let method = round_trip(store, name).or_else(|error| {
         let mut others = [GcmNonce::Caller, GcmNonce::Token, GcmNonce::Appended].into_iter().filter(|n| *n != profiled);
-        let found = others.any(|other| {
+        let found = others.find_map(|other| {
             store.profile.gcm_nonce = other;
-            wraps(store).is_ok()
+            round_trip(store, name).ok()
         });
-        if !found {
-            return TokenCheck::fail(CHECK, error.to_string(), remedy(&error));
-        }
-    }
+        found.ok_or(error)
+    });
+    let finding = match method {
+        Ok(method) => format!("generated, not extractable; wrapping uses {method}"),
+        Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
+    };
     if store.profile.gcm_nonce != profiled {
         let remedy = match store.profile.gcm_nonce {
             GcmNonce::Token => "the token chooses nonces itself: use a profile with `gcm_nonce = \"token\"`",
@@ -134,14 +149,35 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
                 "the token expects the caller to supply nonces: use a profile with `gcm_nonce = \"caller\"`"
             }
         };
-        return TokenCheck::warn(CHECK, "generated; wrapping and unwrapping work", remedy);
+        return TokenCheck::warn(WRAPPING_KEYS, finding, remedy);
     }
     if store.profile.omit.contains(&OptionalAttribute::Wrap) {
         const OMIT: &str =
             "the token refuses CKA_WRAP or CKA_UNWRAP: use a profile with `omit = [\"wrap\", \"unwrap\"]`";
-        return TokenCheck::warn(CHECK, "generated; wrapping and unwrapping work", OMIT);
+        return TokenCheck::warn(WRAPPING_KEYS, finding, OMIT);
     }
-    TokenCheck::ok(CHECK, "generated, not extractable; wrapping and unwrapping work")
+    TokenCheck::ok(WRAPPING_KEYS, finding)
+}
+
+/// Tests the keys that the vendor's tool has to make on a token that cannot generate them.
+fn vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> TokenCheck {
+    let test = |name: &str| round_trip(store, &KeyName::new(name)?);
+    match test(WRAP).and_then(|_| test(SOFTWARE_KEYS)) {
+        Ok(method) => {
+            TokenCheck::ok(WRAPPING_KEYS, format!("made by the vendor's tool, not extractable; wrapping uses {method}"))
+        }
+        Err(error @ KeyStoreError::NotFound { .. }) => {
+            let remedy = "docs/reference/token-profiles.md has the steps";
+            TokenCheck::fail(WRAPPING_KEYS, format!("{error}, and {unsupported}"), remedy)
+        }
+        Err(error) => TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
+    }
+}
+
+/// Wraps and unwraps a test secret, and returns the method.
+fn round_trip(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+    let wrapped = store.wrap(name, MESSAGE, &[7; 32])?;
+    store.unwrap(name, MESSAGE, &wrapped).map(|_| wrapping_method(&wrapped))
 }
 
 fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
@@ -189,6 +225,7 @@ fn remedy(error: &KeyStoreError) -> &'static str {
         KeyStoreError::Unprotected { .. } => {
             "private keys can be extracted: configure the token for non-extractable keys"
         }
+        KeyStoreError::BadProfile { .. } => "correct the profile; see docs/reference/token-profiles.md",
         KeyStoreError::Faulty { .. } => "do not use this token: it returns incorrect results",
         _ => "check the device's own log; a profile can omit attributes that it rejects",
     }
