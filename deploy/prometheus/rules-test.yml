@@ -21,8 +21,9 @@ tests:
       - {series: 'cresset_peer_log_stale{peer="ee"}', values: 0+0x3000}
       - {series: 'cresset_replication_lag_leaves', values: 0+0x3000}
       - {series: 'cresset_envelopes_missing', values: 0+0x3000}
-      - {series: 'cresset_roster_expires_timestamp_seconds', values: 2000000+0x3000}
-      - {series: 'cresset_certificate_expires_timestamp_seconds', values: 2000000+0x3000}
+      - {series: 'cresset_deadline_level{kind="roster"}', values: 0+0x3000}
+      - {series: 'cresset_deadline_level{kind="certificate"}', values: 0+0x3000}
+      - {series: 'cresset_deadline_level{kind="issuing_service"}', values: 0+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 0+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 0+0x3000}
@@ -60,8 +61,9 @@ tests:
       - {series: 'cresset_peer_log_stale{peer="ee"}', values: 1+0x3000}
       - {series: 'cresset_replication_lag_leaves', values: 5+0x3000}
       - {series: 'cresset_envelopes_missing', values: 0+0x3000}
-      - {series: 'cresset_roster_expires_timestamp_seconds', values: 900000+0x3000}
-      - {series: 'cresset_certificate_expires_timestamp_seconds', values: 900000+0x3000}
+      - {series: 'cresset_deadline_level{kind="roster"}', values: 1+0x3000}
+      - {series: 'cresset_deadline_level{kind="certificate"}', values: 1+0x3000}
+      - {series: 'cresset_deadline_level{kind="issuing_service"}', values: 1+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 1+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 1+0x3000}
@@ -93,6 +95,7 @@ tests:
           - {labels: '{alertname="CressetReplicationLag"}', value: 1}
           - {labels: '{alertname="CressetRosterExpiring"}', value: 1}
           - {labels: '{alertname="CressetCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="CressetDeadline"}', value: 1}
           - {labels: '{alertname="CressetBackupOld"}', value: 1}
           - {labels: '{alertname="CressetErasureIncomplete"}', value: 1}
           - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}

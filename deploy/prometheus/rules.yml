@@ -79,19 +79,26 @@ groups:
           summary: "The hub is behind the other hubs."
           description: "`cresset peers` shows which log is behind."
       - alert: CressetRosterExpiring
-        expr: cresset_roster_expires_timestamp_seconds - time() < 14 * 86400
+        expr: cresset_deadline_level{kind="roster"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The roster expires within 14 days."
+          summary: "The roster expires soon, or has expired."
           description: "Ask the officers to sign the next version."
       - alert: CressetCertificateExpiring
-        expr: cresset_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        expr: cresset_deadline_level{kind="certificate"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The hub's certificate expires within 14 days."
-          description: "Run `cresset renew --certificate-only -o FILE` and send the file to the officers."
+          summary: "The hub's certificate expires soon, or has expired."
+          description: "It was not renewed in time. `cresset status` says what to do."
+      - alert: CressetDeadline
+        expr: cresset_deadline_level{kind!~"roster|certificate"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Somebody must act: {{ $labels.kind }} {{ $labels.subject }}."
+          description: "`cresset status` has the date, and says who must do what."
       - alert: CressetBackupOld
         expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400 unless (cresset_database_epoch > 0 and cresset_last_backup_timestamp_seconds == 0)
         for: 1h

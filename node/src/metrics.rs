@@ -7,6 +7,7 @@ mod values;
 
 use std::fmt;
 
+use cresset_cli::deadlines::{Deadline, DeadlineLevel};
 use cresset_control::status::figures::HubMetricsSnapshot;
 use cresset_gateway::TargetStatus;
 use cresset_hub::sync::evidence::MirroredLogStatus;
@@ -82,6 +83,7 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     }
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
 
+    register_deadlines(&mut registry, &figures.deadlines);
     register_targets(&mut registry, &figures.targets);
     register_attachments(&mut registry, &figures.attachments);
     transfers::register(&mut registry, &figures.transfers);
@@ -161,6 +163,21 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     );
 }
 
+fn register_deadlines(registry: &mut Registry, deadlines: &[(DeadlineLevel, Deadline)]) {
+    let [dates, levels] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
+    for (level, deadline) in deadlines {
+        let labels = vec![("kind", deadline.kind.code()), ("subject", deadline.subject.clone())];
+        dates.get_or_create(&labels).set(signed(deadline.at));
+        levels.get_or_create(&labels).set(*level as i64);
+    }
+    registry.register("deadline_timestamp_seconds", "POSIX time by which somebody must act", dates);
+    registry.register(
+        "deadline_level",
+        "0 while there is time, 1 if somebody must act, 2 if something has stopped working",
+        levels,
+    );
+}
+
 fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
     let [failing, backlog, last_success] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for status in targets {
@@ -206,6 +223,7 @@ fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::
 
 #[cfg(test)]
 mod tests {
+    use cresset_cli::deadlines::DeadlineKind;
     use cresset_hub::review::ReviewBacklog;
     use cresset_protocol::ids::{TreeSize, UnixSeconds};
 
@@ -241,6 +259,7 @@ mod tests {
             barred: ["lu.hub.example".to_owned()].into(),
             stopped: true,
             roster_expires: 1_810_000_000,
+            deadlines: vec![(DeadlineLevel::Due, Deadline::new(DeadlineKind::IssuingCa, "", UnixSeconds(9)))],
             last_backup: 1_790_000_001,
             erasure_incomplete: false,
             last_time_stamp: 0,
@@ -294,6 +313,8 @@ mod tests {
             "cresset_targets_failing 1",
             r#"cresset_target_backlog{kind="notify",name="duty"} 4"#,
             r#"cresset_target_last_success_timestamp_seconds{kind="notify",name="duty"} 1790000002"#,
+            r#"cresset_deadline_level{kind="issuing_ca",subject=""} 1"#,
+            r#"cresset_deadline_timestamp_seconds{kind="issuing_ca",subject=""} 9"#,
             "cresset_ready 0",
             "# EOF",
         ] {

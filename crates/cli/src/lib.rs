@@ -1,9 +1,10 @@
-//! Internal command-line support for Cresset's programs: help, completions, error output, countries, file kinds and periods.
+//! Internal command-line support for Cresset's programs: help, completions, error output, countries, file kinds, periods and deadlines.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod country;
+pub mod deadlines;
 mod error;
 mod file_kind;
 mod help;

@@ -1,6 +1,7 @@
 //! `cresset doctor`: checks everything that a hub depends on, and suggests remedies.
 
 mod blocklist;
+mod deadlines;
 mod environment;
 mod links;
 mod membership;
@@ -13,7 +14,8 @@ use std::path::Path;
 
 use cresset_api::client::ControlClient;
 use cresset_api::{ExitCode, Output, Table};
-use cresset_control::status::types::StatusResponse;
+use cresset_control::status::checks::{connections, deliveries};
+use cresset_control::status::types::{PeersResponse, StatusResponse};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
@@ -44,7 +46,11 @@ pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     checks.extend(daemon.as_ref().ok().and_then(environment::attachments));
     checks.extend(token::check(&config, &home));
     checks.extend(membership::check(&home, &config.hub.network.networks));
-    checks.push(environment::clock(&home, &client, running));
+    checks.extend(deadlines::check(&config, &home, daemon.as_ref().ok()));
+    let peers = running.then(|| client.get::<PeersResponse>("/v1/peers").ok()).flatten().map(|answer| answer.peers);
+    checks.extend(peers.as_deref().map(connections).unwrap_or_default());
+    checks.extend(daemon.iter().flat_map(|status| &status.queued).filter_map(deliveries));
+    checks.push(environment::clock(&home, &peers.unwrap_or_default()));
     checks.push(environment::disk(&config));
     checks.extend((config.hub.storage.backend == BackendKind::Embedded).then(|| environment::fence(&config)));
     if !environment::is_standby(&daemon) {

@@ -7,6 +7,7 @@ mod enrol;
 mod error;
 mod fsck;
 mod help;
+mod https_deadlines;
 mod init;
 mod migrate;
 mod owner;

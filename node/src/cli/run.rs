@@ -15,6 +15,7 @@ use cresset_api::ExitCode;
 use cresset_api::caller::Caller;
 use cresset_console::Console;
 use cresset_control::socket;
+use cresset_control::status::service_log;
 use cresset_crypto::Verifier;
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::Accounts;
@@ -35,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::signals::Signals;
 use self::standby::StandbyCause;
-use super::signer;
+use super::{https_deadlines, signer};
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::features::Features;
@@ -240,6 +241,8 @@ async fn live(
     let discarding =
         features.context.submissions.clone().discard_erased(features.context.access.follower("submissions"));
     servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
+    let warning = service_log::run(node.control.status.clone());
+    servers.spawn(stop.clone().run_until_cancelled_owned(warning).map(|_| Ok(())));
     if let Some(console) = console {
         servers.spawn(console.run(stop.clone()).map(Ok));
     }
@@ -315,6 +318,8 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
     let listener = Listener::open(&config.national, folder, &domain(&features), features.context.hub.now())?;
+    // Read once, like the listeners do: a file that is replaced later is not in use before the next reload.
+    node.control.status.https_deadlines.get_or_init(|| https_deadlines::read(config));
     let announce = |listener| storage::announce(&config.hub, &features.context, storage::NATIONAL, listener);
     let listener = listener.map(announce).transpose()?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;

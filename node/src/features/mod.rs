@@ -89,8 +89,7 @@ impl Features {
         let transfers = Arc::new(TransferService::new(&context, services, &config.transfer_out, &config.transfer_in));
         let feeds = Arc::new(FeedsGateway::new(&context));
         let block_lists = feeds.block_lists.clone();
-        let conditions =
-            HubConditions { status: status.clone(), accounts, https_certificate: national.certificate.clone() };
+        let conditions = HubConditions { status: status.clone(), accounts };
         let notifier = Arc::new(Notifier::new(&context, alerts.clone(), Arc::new(conditions), &config.notify)?);
         status.block_lists.register(&block_lists);
         status.transfers.register(&transfers);

@@ -119,7 +119,13 @@ impl ControlServices {
         let limiter = UploadLimiter::default();
         let uploads = || limiter.clone();
         let logs = LogQueryService { store: store(), log: log() };
-        let objects = ObjectQueryService { store: store(), log: log(), catalog: catalog(), logs: logs.clone() };
+        let objects = ObjectQueryService {
+            store: store(),
+            log: log(),
+            catalog: catalog(),
+            publisher: publisher(),
+            logs: logs.clone(),
+        };
         let policies = PolicyAdminService {
             store: store(),
             log: log(),
@@ -164,6 +170,7 @@ impl ControlServices {
                 targets: Arc::default(),
                 block_lists: Arc::default(),
                 transfers: Arc::default(),
+                https_deadlines: Arc::default(),
                 started: services.log.now(),
                 disk: disk.clone(),
                 reviews: reviews.clone(),

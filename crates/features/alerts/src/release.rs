@@ -87,6 +87,7 @@ impl AlertService {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
         let recipients = self.names_of(release.recipients());
+        let queued = self.publisher.queued(&release.planned);
         let warnings = self.withheld(&release);
         let AlertRelease { mut planned, order } = release;
         planned.keep_at_home = true;
@@ -96,7 +97,7 @@ impl AlertService {
         if let Err(error) = recorded.and(self.log_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
-        Ok(AlertSendResult { id: id.hyphenated(), version, recipients, warnings })
+        Ok(AlertSendResult { id: id.hyphenated(), version, recipients, queued, warnings })
     }
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.

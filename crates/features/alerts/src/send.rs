@@ -86,7 +86,8 @@ impl AlertService {
         let entry = self.entry_of(&self.reader(by), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
         let recipients = self.names_of(&row.recipients);
-        Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, warnings })
+        let queued = self.publisher.still_queued(id).map_err(ServiceError::from)?;
+        Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, queued, warnings })
     }
 
     fn send_next(

@@ -1,5 +1,6 @@
 //! Response types of the alert service. Times are POSIX seconds, and identifiers are hyphenated UUIDs.
 
+use cresset_hub::publish::queued::QueuedRecipient;
 use cresset_interop::alert::{Alert, Message, MessageKind, tlp_label};
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
@@ -137,6 +138,9 @@ pub struct AlertSendResult {
     pub version: u64,
     /// The receiving hubs.
     pub recipients: Vec<HubName>,
+    /// Those of them that are not connected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queued: Vec<QueuedRecipient>,
     /// Warnings for the sender, such as fields that policy withheld.
     pub warnings: Vec<String>,
 }

@@ -30,6 +30,7 @@ mod numbering;
 mod obstacle;
 mod owners;
 mod planning;
+pub mod queued;
 mod reading;
 pub(crate) mod redaction;
 mod related;
@@ -51,6 +52,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_interop::{Format, ParsedObject, Warning};
+use cresset_network::NetworkHandle;
 use cresset_policy::detectors::Detectors;
 use cresset_policy::{Interventions, MarkingClass, Overrides, ReleasePlan};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
@@ -156,6 +158,7 @@ pub struct Publisher {
     pub review: Arc<ReviewQueue>,
     /// What must not be published again.
     pub suppressions: Arc<SuppressionService>,
+    pub(crate) network: NetworkHandle,
     /// Blocks releases until the first roster is confirmed.
     pub first_contact: FirstContactCheck,
     /// Content detectors that run before the policy decision.

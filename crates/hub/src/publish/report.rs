@@ -27,6 +27,9 @@ use crate::review;
 
 pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> PublishedObject {
     let mut answer = plan_answer(&service.policy.current(), planned);
+    if answer.refused.is_none() {
+        answer.queued = service.queued(planned);
+    }
     let command = answer.not_released.as_mut().and_then(|why| why.command.as_mut());
     if let Some(command) = command.filter(|command| command.contains(" ID "))
         && let Ok(Some(number)) = review::open_number(&service.review, &planned.plan.object)
@@ -65,6 +68,7 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
         version: plan.version.0,
         units: plan.units.len(),
         hubs: hub_releases(&plan.hubs, &carriage, &label),
+        queued: Vec::new(),
         views: Vec::new(),
         release: None,
         refused: super::returning::check(planned).err().map(|error| error.to_string()),
@@ -173,7 +177,7 @@ pub(crate) fn outcome_answer(
             Err(error) => (Box::new(published.planned), error),
         },
     };
-    Err((Box::new(planned_answer(service, &planned)), error))
+    Err((Box::new(PublishedObject { queued: Vec::new(), ..planned_answer(service, &planned) }), error))
 }
 
 fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result<PublishedObject, ServiceError> {
@@ -215,7 +219,13 @@ fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result
         leaf: position(leaf.position),
     });
     let release = Some(position(published.release));
-    Ok(PublishedObject { views: views.collect(), release, ..planned_answer(service, &published.planned) })
+    let mut answer = PublishedObject { views: views.collect(), release, ..planned_answer(service, &published.planned) };
+    if repeated {
+        // A hub that is away now may have received it the first time.
+        let is_direct = answer.views.iter().any(|view| view.direct);
+        answer.queued = if is_direct { service.still_queued(&published.planned.plan.object)? } else { Vec::new() };
+    }
+    Ok(answer)
 }
 
 /// The response for a publish on hold.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::queued::QueuedRecipient;
 use crate::review::quality::report::QualityFindings;
 
 /// The response to a publish or a dry run.
@@ -61,6 +62,9 @@ pub struct PublishedObject {
     pub units: usize,
     /// What each other hub gets.
     pub hubs: Vec<HubRelease>,
+    /// The recipients that are not connected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queued: Vec<QueuedRecipient>,
     /// One leaf per view that was released; empty for a dry run.
     pub views: Vec<PublishedView>,
     /// Leaf of the decision record; `None` for a dry run.

@@ -317,6 +317,7 @@ impl HubServices {
             review: review.clone(),
             benign: Arc::new(benign),
             suppressions: Arc::new(SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
+            network: peers.clone(),
             first_contact: first_contact.clone(),
             detectors,
             checks,

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use cresset_network::{Delivery, DeliveryAck, DeliveryHead, RequestError, RequestRejection};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
-use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::sync::directory::NoteVerifyError;
 use cresset_provenance::StoreError;
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use super::Replicator;
 use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope};
 use crate::log::opening_backup;
+use crate::log::outbox::{NEVER, find_leaf};
 
 /// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
@@ -29,8 +30,6 @@ const DELIVERIES_PER_ROUND: usize = 64;
 const OUTBOX_READ_MAX: usize = 4_096;
 /// Milliseconds between the first tries of an urgent delivery, while its recipient does not have the leaf yet.
 const URGENT_PAUSES_MS: [u64; 4] = [50, 100, 200, 400];
-/// A permanently refused delivery stays visible, and is retried only when its recipient reconnects.
-const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 const BACKOFF_S_MAX: u64 = 300;
 
 /// Empties the outbox for as long as the node runs.
@@ -167,7 +166,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
 /// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
 fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
     let Some(index) = queued.index else { return Ok(None) };
-    let Some((log, leaf, digest)) = find_leaf(sync, index, &queued.body) else { return Ok(None) };
+    let Some((log, leaf, digest)) = find_leaf(&sync.log, index, &queued.body) else { return Ok(None) };
     let Some(head) = sync.store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
     let Some(envelope) = sync.store.envelopes.envelope(&digest)? else { return Ok(None) };
     let tree = sync.store.logs.tree(&log)?;
@@ -179,18 +178,8 @@ fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, Store
 }
 
 fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
-    let leaf = queued.index.and_then(|index| find_leaf(sync, index, &queued.body));
+    let leaf = queued.index.and_then(|index| find_leaf(&sync.log, index, &queued.body));
     leaf.is_some_and(|(_, _, digest)| sync.store.envelopes.is_erased(&digest).unwrap_or(false))
-}
-
-/// The leaf that binds a header: in the log that this hub writes, or in a generation before.
-fn find_leaf(sync: &Replicator, index: LeafIndex, header: &[u8]) -> Option<(LogId, Leaf, HeaderDigest)> {
-    let roster = sync.membership.snapshot().roster.clone();
-    roster.hub(&sync.me)?.logs.iter().rev().find_map(|log| {
-        let leaf = sync.store.logs.entry(&log.id, index).ok()?.leaf;
-        let digest = header_digest_of_wire(header, &sync.log.consortium, &log.id).ok()?;
-        (leaf.binding.0 == digest.0).then_some((log.id, leaf, digest))
-    })
 }
 
 /// Accepts a delivery if its leaf is under a verified checkpoint and binds its header.

@@ -4,12 +4,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cresset_api::client::{ClientError, ControlClient};
+use cresset_api::client::ClientError;
 use cresset_api::error::ErrorCode;
 use cresset_api::output::bytes;
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, missing_attachments};
-use cresset_control::status::types::{PeersResponse, StatusResponse};
+use cresset_control::status::checks;
+use cresset_control::status::types::{PeerResponse, StatusResponse};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
@@ -25,8 +26,8 @@ use crate::config::Config;
 
 pub(super) fn daemon(answer: &Result<StatusResponse, ClientError>) -> Finding {
     match answer {
-        Ok(StatusResponse { gate: SigningStatus::Open, hub, uptime_s, peers, .. }) => {
-            Finding::ok("daemon", format!("{hub} has run for {}, {peers} peers", span(*uptime_s)))
+        Ok(StatusResponse { gate: SigningStatus::Open, hub, uptime_s, .. }) => {
+            Finding::ok("daemon", format!("{hub} has run for {}", span(*uptime_s)))
         }
         Ok(StatusResponse { gate, .. }) => {
             Finding::warn("daemon", format!("does not sign: {gate}"), "see its log; publishes are durable meanwhile")
@@ -81,24 +82,15 @@ pub(super) fn contributions(status: &StatusResponse) -> Option<Finding> {
     (status.contributions > 0).then(|| Finding::warn("contributions", words(), "`cresset contribution list`"))
 }
 
-/// Checks that the clock is not behind the signed times available: the roster's and, if the daemon runs, other hubs' checkpoints.
-pub(super) fn clock(home: &DataDir, client: &ControlClient, running: bool) -> Finding {
-    let fail =
-        |finding: String| Finding::fail("clock", finding, "set the clock of this machine, and synchronise it with NTP");
+/// Compares the clock with the roster's date, and with the other hubs' clocks.
+pub(super) fn clock(home: &DataDir, peers: &[PeerResponse]) -> Finding {
     let now = system_clock()();
     let issued = home.chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
     if let Some(issued) = issued.filter(|issued| *issued > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)) {
-        return fail(format!("{}: the roster was issued later, at {}", time(now.0), time(issued)));
+        let finding = format!("{}: the roster was issued later, at {}", time(now.0), time(issued));
+        return Finding::fail("clock", finding, checks::SET_CLOCK);
     }
-    let peers = running.then(|| client.get::<PeersResponse>("/v1/peers").ok()).flatten();
-    let newest = peers.and_then(|answer| answer.peers.iter().filter_map(|peer| peer.head_time).max());
-    match newest {
-        Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => {
-            fail(format!("a peer's latest checkpoint is dated {} in the future", span(newest - now.0)))
-        }
-        Some(_) => Finding::ok("clock", format!("{}, agrees with peers", time(now.0))),
-        None => Finding::ok("clock", format!("{}, not before the roster; no peer to compare with", time(now.0))),
-    }
+    checks::clock(peers, now)
 }
 
 pub(super) fn disk(config: &Config) -> Finding {

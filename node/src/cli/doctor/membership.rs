@@ -1,23 +1,20 @@
 //! Checks the consortium id, roster and certificate on disk.
 
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::renewal::certificate::{CertificateValidity, WARN_SECONDS};
-use cresset_hub::membership::{revocation, suspensions_on_disk};
+use cresset_hub::membership::suspensions_on_disk;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
-use cresset_hub::text::{clean, span, time};
+use cresset_hub::text::{clean, time};
 use cresset_network::resolve::select;
 use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
-use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_token::TokenCheck as Finding;
 use rustls::pki_types::CertificateDer;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
-/// How long before its expiry a roster causes a warning.
-const SOON_SECONDS: u64 = 30 * 86_400;
 
 pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
     let Ok(consortium) = home.consortium() else {
@@ -50,27 +47,12 @@ pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
         }
     };
     let roster = chain.effective();
-    findings.push(validity(&roster, now.0));
     findings.push(standing(home, &roster));
     findings.extend(reach(home, &roster, networks));
     findings.extend(suspended(home, &chain, now));
     findings.extend(stopped(home));
-    findings.push(certificate(home, &roster, now.0));
-    findings.extend(revocation_list(home, now));
+    findings.extend(certificate(home, &roster));
     findings
-}
-
-fn validity(roster: &VerifiedRoster, now: u64) -> Finding {
-    let expires = roster.body().expires.0;
-    let words =
-        format!("version {}, {} active hubs, until {}", roster.version(), roster.active_hubs().count(), time(expires));
-    const RENEW: &str = "ask the officers for the next version, then `cresset roster import FILE`";
-    match roster.validity(system_clock()()) {
-        RosterValidity::Current if expires.saturating_sub(now) < SOON_SECONDS => Finding::warn("roster", words, RENEW),
-        RosterValidity::Current => Finding::ok("roster", words),
-        RosterValidity::Grace => Finding::warn("roster", format!("{words}: expired, within its grace period"), RENEW),
-        RosterValidity::Expired => Finding::fail("roster", format!("{words}: expired"), RENEW),
-    }
 }
 
 fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
@@ -79,7 +61,9 @@ fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
         Err(error) => return Finding::fail("membership", error.to_string(), ENROL),
     };
     match roster.hub(&me).map(|hub| (hub.status, format!("{} {}", hub.country, hub.domain))) {
-        Some((HubStatus::Active, name)) => Finding::ok("membership", format!("{name} is active")),
+        Some((HubStatus::Active, name)) => {
+            Finding::ok("membership", format!("{name} is active in roster version {}", roster.version()))
+        }
         Some((HubStatus::Suspended, name)) => Finding::fail(
             "membership",
             format!("{name} is suspended"),
@@ -100,14 +84,6 @@ fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option
         let words = format!("no endpoint of {} is on {}", hubs.join(", "), networks.join(", "));
         Finding::warn("reach", words, REMEDY)
     })
-}
-
-/// Warns if the certificate revocation list is outdated. A missing one is fine, because the roster decides on membership.
-fn revocation_list(home: &DataDir, now: UnixSeconds) -> Option<Finding> {
-    const FETCH: &str = "`cresset crl import FILE` with the officers' newest list; the hub keeps working without it";
-    let due = revocation::next_update(home, now)?;
-    let words = format!("the next one is due {}", time(due.0));
-    Some(if due < now { Finding::warn("revocation list", words, FETCH) } else { Finding::ok("revocation list", words) })
 }
 
 fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
@@ -136,24 +112,15 @@ fn stopped(home: &DataDir) -> Option<Finding> {
     (!words.is_empty()).then(|| Finding::warn("brake", words.join("; "), REMEDY))
 }
 
-fn certificate(home: &DataDir, roster: &VerifiedRoster, now: u64) -> Finding {
+fn certificate(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
     const RENEW: &str = "`cresset renew --certificate-only`, and `cresset enrol finish` with what the officers issue";
     let certificates = match home.certificates() {
         Ok(certificates) => certificates,
-        Err(error) => return Finding::fail("certificate", error.to_string(), ENROL),
+        Err(error) => return Some(Finding::fail("certificate", error.to_string(), ENROL)),
     };
     let leaf = certificates.chain.first();
-    let life = leaf.and_then(|leaf| CertificateValidity::read(leaf));
     let listed = leaf
         .and_then(|leaf| spki_digest(&CertificateDer::from(leaf.as_slice())).ok())
         .is_some_and(|digest| roster.hub_by_spki(&digest).is_some());
-    let Some(life) = life.filter(|_| listed) else {
-        return Finding::fail("certificate", "its key is not in the roster", RENEW);
-    };
-    let until = life.until.0;
-    match until.checked_sub(now) {
-        None => Finding::fail("certificate", format!("expired at {}", time(until)), RENEW),
-        Some(left) if left < WARN_SECONDS => Finding::warn("certificate", format!("expires in {}", span(left)), RENEW),
-        Some(left) => Finding::ok("certificate", format!("good for {}", span(left))),
-    }
+    (!listed).then(|| Finding::fail("certificate", "its key is not in the roster", RENEW))
 }

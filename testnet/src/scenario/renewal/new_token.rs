@@ -34,8 +34,8 @@ impl RenewalScenario<'_> {
         }
         self.drop_old_tls_key(network, in_use + 1)?;
         network.wait(AUSTRIA, "the old token to be free", CHANGE_DEADLINE, |hub| {
-            let doctor = hub.run(&["doctor"], &[0])?;
-            Ok(String::from_utf8_lossy(&doctor.stdout).contains(NOT_NEEDED).then_some(()))
+            let doctor = hub.run(&["doctor"], &[0, 1])?;
+            Ok((doctor.status.success() && String::from_utf8_lossy(&doctor.stdout).contains(NOT_NEEDED)).then_some(()))
         })?;
         more_objects(&clients)?;
         let heard = undisturbed(story, clients.end(runtime.handle())?)?;

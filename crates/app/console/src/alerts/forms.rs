@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
+use cresset_hub::publish::queued;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{self, sector_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
@@ -29,11 +30,17 @@ struct AlertSentPage {
 }
 
 /// Redirects to `next`, or first shows the warnings if there are any.
-pub(super) fn finish(viewer: &Viewer, sent: AlertSendResult, next: String) -> PageResult {
+pub(super) fn finish(viewer: &Viewer, mut sent: AlertSendResult, next: String) -> PageResult {
+    sent.warnings = [queued::describe(&sent.queued), sent.warnings].concat();
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
     }
-    render(&AlertSentPage { page: viewer.page(navigation::ALERTS, "Sent"), sent, next })
+    let title = match sent.queued.len() {
+        0 => "Sent",
+        all if all == sent.recipients.len() => "Queued",
+        _ => "Partly sent",
+    };
+    render(&AlertSentPage { page: viewer.page(navigation::ALERTS, title), sent, next })
 }
 
 /// Adds an error to the form, so that the form can be shown again with the user's input.

@@ -34,7 +34,8 @@ async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
     let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
     let form = [("id", id), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
     for _double_click in 0..2 {
-        assert!(cleared.post("/alerts/new", &form).await.status.as_u16() < 400);
+        let page = cleared.post("/alerts/new", &form).await.text();
+        assert!(page.contains("Queued for LU, which is not connected"), "{page}");
     }
     let path = format!("/alerts/{id}");
     assert_eq!(cleared.get("/alerts").await.text().matches(&path).count(), 1);

@@ -10,7 +10,9 @@ use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
+use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
+use cresset_hub::publish::queued;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_interop::fields::of_object;
@@ -66,6 +68,8 @@ struct ObjectPageDetails {
     /// The log origin and leaf index; `None` if they would identify an anonymous publisher.
     leaf: Option<(String, u64)>,
     anchoring: (StatusTone, String),
+    /// The direct deliveries that still wait.
+    queued: Vec<String>,
     versions: Vec<ObjectHandle>,
     sightings: ObjectSightingCounts,
     inputs: Vec<TitledObject>,
@@ -163,6 +167,13 @@ impl ObjectPageDetails {
         let (kind, what) = ObjectPageKind::of(media_type);
         let content = PagedObjectContent::new(viewer, reader, shown, request)?;
         let transferred = reader.transferred(shown)?;
+        let is_local = handle.origin == context.hub.id();
+        // A direct delivery reveals that the object has TLP:RED parts, and who gets them.
+        let waiting = if is_local && grant.strictest_tlp() == Tlp::Red {
+            context.publisher.still_queued(&handle.object.uuid).map_err(ServiceError::from)?
+        } else {
+            Vec::new()
+        };
         Ok(Self {
             title: units::heading(context, shown),
             what,
@@ -175,7 +186,8 @@ impl ObjectPageDetails {
             creator: source_name(schema, all),
             origin: transferred.map_or_else(|| origin(&context.hub, handle, grant), |from| from.to_string()),
             stored: handle.stored,
-            is_local: handle.origin == context.hub.id(),
+            is_local,
+            queued: queued::describe(&waiting),
             is_imported: shown.view().share().origin_proof.is_some(),
             leaf: log.map(|log| (log.origin.to_string(), handle.object.index.0)),
             anchoring: anchoring(context.access.anchoring(handle)?),

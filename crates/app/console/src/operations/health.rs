@@ -3,26 +3,22 @@
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, StoreMaintenance};
 use cresset_control::status::StatusService;
-use cresset_control::status::types::{PeerConnectionState, PeerResponse, PeerStatus};
+use cresset_control::status::checks::{Finding, Verdict, clock, connections, deadline};
 use cresset_feeds::BlockLists;
 use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use cresset_gateway::TargetStatus;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
-use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, SigningStatus};
 use cresset_hub::text::span;
-use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_protocol::membership::snapshot::RosterValidity;
+use cresset_ui::text::sentence;
 
 use super::status::{HealthCheck, HealthLevel, connection_remedy};
 
 /// Backup age that causes a warning: daily backups, plus one day of grace.
 const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
-/// Warn early enough for the officers to sign the next roster.
-const ROSTER_WARN_S: u64 = 30 * 86_400;
 
 pub(super) fn of_hub(
     lifecycle: &LifecycleService,
@@ -31,7 +27,10 @@ pub(super) fn of_hub(
 ) -> Vec<HealthCheck> {
     let log = &lifecycle.log;
     let now = log.now();
-    let mut checks = vec![signing(log), token(lifecycle), storage(disk), expiry(lifecycle, now), roster(log)];
+    let mut checks = vec![signing(log), token(lifecycle), storage(disk)];
+    let peers = status.peers().peers;
+    checks.extend(connections(&peers).into_iter().chain([clock(&peers, now)]).map(of_finding));
+    checks.extend(status.deadlines().iter().map(|one| of_finding(deadline(one, now))));
     // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
     checks.extend((disk.database_dir().is_some() || disk.last_backup().is_some()).then(|| last_backup(log, disk)));
     let notice = |fault: String| check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
@@ -39,16 +38,13 @@ pub(super) fn of_hub(
     checks
 }
 
-pub(super) fn of_peers(peers: &[PeerResponse]) -> HealthCheck {
-    let active = || peers.iter().filter(|peer| peer.standing == PeerStatus::Active);
-    let away: Vec<&str> =
-        active().filter(|peer| peer.connection != PeerConnectionState::Connected).map(|peer| &*peer.domain).collect();
-    let remedy = "`cresset peers` shows each connection; the Consortium page has the duty contacts";
-    match away.len() {
-        0 => healthy("Other hubs", "every active hub is connected"),
-        all if all == active().count() => check("Other hubs", HealthLevel::Fault, "no other hub is connected", remedy),
-        _ => check("Other hubs", HealthLevel::Warning, format!("not connected: {}", away.join(", ")), remedy),
-    }
+fn of_finding(found: Finding) -> HealthCheck {
+    let verdict = match found.verdict {
+        Verdict::Ok => HealthLevel::Ok,
+        Verdict::Warn => HealthLevel::Warning,
+        Verdict::Fail => HealthLevel::Fault,
+    };
+    check(&sentence(found.check), verdict, found.finding, found.remedy.unwrap_or_default())
 }
 
 /// Returns a warning if the connection is failing.
@@ -115,37 +111,11 @@ fn last_backup(log: &LocalLog, disk: &StoreMaintenance) -> HealthCheck {
     check("Backup", verdict, format!("the last backup is {} old", span(age)), remedy)
 }
 
-fn expiry(lifecycle: &LifecycleService, now: UnixSeconds) -> HealthCheck {
-    let expires = certificate::expires(lifecycle);
-    let (verdict, finding) = match expires.0.saturating_sub(now.0) {
-        0 => (HealthLevel::Fault, "expired: connections to and from other hubs fail"),
-        1..WARN_SECONDS => (HealthLevel::Warning, "expires soon"),
-        _ => (HealthLevel::Ok, "valid"),
-    };
-    let remedy = "run `cresset renew --certificate-only`, then `cresset enrol finish` with the file from the officers";
-    HealthCheck { expires: Some(expires), ..check("Certificate", verdict, finding, remedy) }
-}
-
-fn roster(log: &LocalLog) -> HealthCheck {
-    let roster = log.membership.snapshot().roster.clone();
-    let now = log.now();
-    let expires = roster.body().expires;
-    let (verdict, state) = match roster.validity(now) {
-        RosterValidity::Current if expires.0.saturating_sub(now.0) >= ROSTER_WARN_S => (HealthLevel::Ok, "is in force"),
-        RosterValidity::Current => (HealthLevel::Warning, "expires soon"),
-        RosterValidity::Grace => (HealthLevel::Warning, "has expired, and is within its grace period"),
-        RosterValidity::Expired => (HealthLevel::Fault, "has expired"),
-    };
-    let remedy = "ask the officers for the next version, then `cresset roster import FILE`";
-    let finding = format!("version {} {state}", roster.version());
-    HealthCheck { expires: Some(expires), ..check("Roster", verdict, finding, remedy) }
-}
-
 fn healthy(name: &str, finding: &str) -> HealthCheck {
     check(name, HealthLevel::Ok, finding, "")
 }
 
 fn check(name: &str, verdict: HealthLevel, finding: impl Into<String>, remedy: &str) -> HealthCheck {
     let remedy = (verdict != HealthLevel::Ok).then(|| remedy.to_owned());
-    HealthCheck { name: name.to_owned(), verdict, finding: finding.into(), remedy, expires: None }
+    HealthCheck { name: name.to_owned(), verdict, finding: finding.into(), remedy }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cresset_control::contacts::ContactService;
 use cresset_control::disk::StoreMaintenance;
-use cresset_control::status::StatusService;
 use cresset_control::status::types::{PeerConnectionState, PeerResponse, PeerStatus};
+use cresset_control::status::{StatusService, checks};
 use cresset_feeds::BlockLists;
 use cresset_gateway::TargetStatus;
 use cresset_hub::error::ServiceError;
@@ -14,7 +14,6 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::documents::block_on;
 use super::health;
 use super::status::{HealthCheck, HealthLevel, MemberHubRow};
 
@@ -31,7 +30,6 @@ pub(crate) struct NodeMonitor {
 impl NodeMonitor {
     pub(crate) fn health(&self) -> Result<Vec<HealthCheck>, ServiceError> {
         let mut checks = health::of_hub(&self.lifecycle, &self.disk, &self.status);
-        checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
         checks.extend(health::of_block_lists(&self.block_lists)?);
         checks.extend(self.connections().into_iter().filter_map(health::of_connection));
         Ok(checks)
@@ -41,7 +39,7 @@ impl NodeMonitor {
     pub(crate) fn members(&self) -> Result<Vec<MemberHubRow>, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let logs = self.log.logs();
-        let peers = block_on(self.status.peers())?.peers;
+        let peers = self.status.peers().peers;
         let cards = self.contacts.contacts()?.hubs;
         let observations = logs.observations(&self.log.id)?;
         let own_head = logs.head(&self.log.id)?;
@@ -56,6 +54,7 @@ impl NodeMonitor {
                 is_local: hub.id == self.log.me,
                 verdict,
                 status: status.to_owned(),
+                cause: peer.and_then(checks::path),
                 lag: peer.map_or(0, |peer| peer.lag),
                 last_checkpoint: match peer {
                     Some(peer) => peer.head_time.map(UnixSeconds),

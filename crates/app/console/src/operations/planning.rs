@@ -8,6 +8,7 @@ use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::{SecondPersonRule, UnreadTextAction};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
+use cresset_hub::publish::queued;
 use cresset_hub::publish::request::{Lane, PublishQuery};
 use cresset_hub::publish::response::{AffectedObject, PublishResponse, PublishedObject};
 use cresset_hub::publish::submit::options;
@@ -360,6 +361,7 @@ fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<V
 
 fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<String> {
     let mut warnings = object.warnings.clone();
+    warnings.extend(queued::describe(&object.queued).iter().map(|text| format!("it would be {text}")));
     warnings.extend(object.overridden.as_ref().map(|text| text.replace(&format!("user {maker}"), name)));
     warnings.extend(object.quality.lacks.iter().map(|lack| format!("it lacks {}: {}", lack.what, lack.advice)));
     warnings.extend(object.quality.listed.iter().map(|listed| {

@@ -23,8 +23,6 @@ pub(crate) struct HealthCheck {
     pub(crate) finding: String,
     /// What to do about it. Commands are in backticks.
     pub(crate) remedy: Option<String>,
-    /// When the checked certificate or roster expires.
-    pub(crate) expires: Option<UnixSeconds>,
 }
 
 pub(crate) struct MemberHubRow {
@@ -34,6 +32,8 @@ pub(crate) struct MemberHubRow {
     pub(crate) verdict: HealthLevel,
     /// A short status text, such as `connected`.
     pub(crate) status: String,
+    /// Why it is not connected, or not directly.
+    pub(crate) cause: Option<String>,
     /// Number of known leaves of the hub's log that are not mirrored here yet.
     pub(crate) lag: u64,
     pub(crate) last_checkpoint: Option<UnixSeconds>,

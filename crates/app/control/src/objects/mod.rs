@@ -15,6 +15,7 @@ use cresset_api::http::{ApiResult, Params};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
+use cresset_hub::publish::Publisher;
 use cresset_hub::publish::response::UnitLabel;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -34,6 +35,7 @@ pub struct ObjectQueryService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
+    pub(super) publisher: Arc<Publisher>,
     pub(super) logs: LogQueryService,
 }
 
@@ -79,6 +81,7 @@ impl ObjectQueryService {
             native,
             anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
+            queued: if record.origin == self.log.me { self.publisher.still_queued(&uuid)? } else { Vec::new() },
             derived_from: inputs.collect(),
             transferred: self.catalog.transferred(&snapshot.roster, &record.origin, view.share())?,
         })

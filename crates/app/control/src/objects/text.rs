@@ -2,6 +2,7 @@
 
 use cresset_api::Table;
 use cresset_api::output::publish::leaf;
+use cresset_hub::publish::queued;
 use cresset_hub::text::{clean, time};
 
 use super::types::ObjectResponse;
@@ -23,7 +24,13 @@ pub fn object(answer: &ObjectResponse) -> String {
     }
     facts.row(["strictest", &summary.tlp]);
     facts.row(["stored", &time(summary.stored_at)]);
+    for text in queued::describe(&answer.queued) {
+        facts.row(["delivery", &format!("NOT DELIVERED: {text}")]);
+    }
     facts.row(["leaf", &format!("{}, {}", leaf(&summary.leaf), anchoring(&answer.anchoring))]);
+    if !answer.anchoring.confirmed_by.is_empty() {
+        facts.row(["", "this confirms the log entry, not that they have the object"]);
+    }
     let included = if answer.included { "verified just now" } else { "NOT VERIFIED" };
     facts.row(["inclusion", included]);
     for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {

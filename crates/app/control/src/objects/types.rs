@@ -1,6 +1,7 @@
 //! A stored object with its proof, or converted to another format.
 
 use cresset_hub::catalog::TransferOrigin;
+use cresset_hub::publish::queued::QueuedRecipient;
 use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 use cresset_interop::Formats;
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,9 @@ pub struct ObjectResponse {
     pub anchoring: Anchoring,
     /// Whether the leaf's inclusion in the owner's log was verified for this response.
     pub included: bool,
+    /// The hubs that have not acknowledged its direct delivery from this hub.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queued: Vec<QueuedRecipient>,
     /// The objects that it is derived from. For another hub's object, only those that the owner disclosed to this hub.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub derived_from: Vec<ObjectInput>,

@@ -372,6 +372,7 @@ mod tests {
                 version: 1,
                 units: 1,
                 hubs: vec![hub],
+                queued: Vec::new(),
                 views: Vec::new(),
                 release: Some(release),
                 refused: None,

@@ -1,36 +1,32 @@
 //! States of the hub that notification channels can subscribe to.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::listener::certificates;
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::renewal::certificate::{self, CertificateValidity};
 use cresset_hub::text::time;
 use cresset_notify::{ConditionSource, HubCondition, NotificationTopic};
 use cresset_protocol::ids::UnixSeconds;
 
-use super::StatusService;
+use super::{StatusService, checks};
 
 const DAY_S: u64 = 86_400;
-/// Days before an expiry at which it is reported; 0 is the expiry itself.
+/// Days before the expiry of an API key at which it is reported; 0 is the expiry itself.
 const REMINDER_DAYS: [u64; 4] = [0, 1, 7, 21];
-/// After this long, an expiry is assumed to be intentional and is no longer reported.
+/// After this long, an API key's expiry is assumed to be intentional and is no longer reported.
 const EXPIRED_S_MAX: u64 = 7 * DAY_S;
 /// If more API keys than this expire at the same time, they share one reminder. An import can create thousands.
 const KEYS_NAMED_MAX: usize = 5;
-/// How long a peer may be disconnected before it is reported; longer than a restart or upgrade takes.
+/// How long a peer or the issuing service may be away before it is reported; longer than a restart or upgrade takes.
 const AWAY_S: u64 = 600;
 
 /// Finds conditions that operators are notified of, such as expiring certificates and disconnected peers.
 pub struct HubConditions {
     pub status: StatusService,
     pub accounts: Arc<Accounts>,
-    /// The HTTPS certificate, if the operator supplies it.
-    pub https_certificate: Option<PathBuf>,
 }
 
 impl ConditionSource for HubConditions {
@@ -53,17 +49,8 @@ impl HubConditions {
     }
 
     fn expiries(&self) -> Vec<HubCondition> {
-        let status = &self.status;
         let now = self.status.log.now();
-        let roster = status.log.membership.snapshot().roster.body().expires;
-        let own = certificate::expires(&status.lifecycle);
-        let path = self.https_certificate.as_deref();
-        let https = path.and_then(|path| CertificateValidity::read(certificates(path).ok()?.first()?));
-        let mut all = vec![
-            expiry("The hub's certificate", own, now, "Run: cresset renew --certificate-only"),
-            expiry("The roster", roster, now, "Ask the officers for the next version."),
-            https.and_then(|life| expiry("The HTTPS certificate", life.until, now, "Replace it and reload the hub.")),
-        ];
+        let mut all = Vec::from_iter(self.status.deadlines().iter().map(|deadline| reminder(deadline, now)));
         let mut by_end = BTreeMap::<UnixSeconds, Vec<AccountId>>::new();
         for account in self.accounts.snapshot().all().filter(|account| account.is_enabled()) {
             if let Some(end) = account.keys.iter().map(|key| key.expires).max() {
@@ -75,17 +62,20 @@ impl HubConditions {
     }
 
     fn peers(&self) -> Vec<HubCondition> {
-        let status = &self.status;
-        let snapshot = self.status.log.membership.snapshot();
-        let connected: BTreeSet<_> = status.sync.network.peers().iter().map(|peer| peer.hub).collect();
-        let mut away = snapshot.active();
-        away.retain(|hub| hub.id != status.log.me && snapshot.may_receive(&hub.id) && !connected.contains(&hub.id));
-        let text = |country, domain| {
-            format!("{country} {domain} is not connected. For its duty officer, run: cresset contacts")
-        };
-        let away = away.iter().map(|hub| (hub.id.to_string(), text(hub.country, hub.domain.clone())));
-        away.map(|(key, text)| HubCondition { key, text, after_s: AWAY_S }).collect()
+        let peers = self.status.peers();
+        let away = peers.peers.iter().filter_map(|peer| {
+            Some((peer.hub.clone(), format!("{}. For its duty officer, run: cresset contacts", checks::absence(peer)?)))
+        });
+        let clock = peers.clock_warning.clone().map(|text| ("clock".to_owned(), text));
+        away.chain(clock).map(|(key, text)| HubCondition { key, text, after_s: AWAY_S }).collect()
     }
+}
+
+/// The condition for a deadline that is due. Its key differs for each reminder, so that each is sent.
+fn reminder(deadline: &Deadline, now: UnixSeconds) -> Option<HubCondition> {
+    let key = format!("{}/{}/{}", deadline.what(), deadline.at, deadline.reminder(now)?);
+    let after_s = if deadline.kind == DeadlineKind::IssuingService { AWAY_S } else { 0 };
+    Some(HubCondition { key, text: deadline.warning(now)?, after_s })
 }
 
 fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<HubCondition>> {
@@ -98,7 +88,7 @@ fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> V
     accounts.iter().map(of_account).collect()
 }
 
-/// The condition for an expiry. Its key differs for each reminder day, so that each reminder is sent.
+/// The condition for the expiry of API keys. Its key differs for each reminder day, so that each reminder is sent.
 fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
     let left = end.0.saturating_sub(now.0);
     let days = REMINDER_DAYS.into_iter().find(|days| left <= days * DAY_S)?;
@@ -109,11 +99,15 @@ fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Optio
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use cresset_hub::lifecycle::renewal::certificate;
+
     use super::*;
     use crate::fixture::TestNode;
 
     #[test]
-    fn an_expiry_is_reported_four_times() {
+    fn the_expiry_of_an_api_key_is_reported_four_times() {
         let at = |day: u64| expiry("The key", UnixSeconds(100 * DAY_S), UnixSeconds(day * DAY_S), "Renew it.");
         let keys: BTreeSet<String> = (0..200).filter_map(at).map(|condition| condition.key).collect();
         assert_eq!(keys.len(), 4);
@@ -137,15 +131,20 @@ mod tests {
         let status = hub.control.status.clone();
         let accounts = Arc::new(Accounts::open(directory.path()).unwrap());
         let left = certificate::expires(&status.lifecycle).0 - status.log.now().0;
-        let conditions = HubConditions { status, accounts, https_certificate: None };
+        let conditions = HubConditions { status, accounts };
         let texts = |topic| Vec::from_iter(conditions.current(topic).unwrap().into_iter().map(|one| one.text));
         let countries: BTreeSet<String> =
             texts(NotificationTopic::Peers).iter().map(|text| text[..2].to_owned()).collect();
         assert_eq!(Vec::from_iter(countries), ["EE", "LU"]);
         assert!(texts(NotificationTopic::Reviews).is_empty());
         hub.pass(left - 3_600);
-        assert!(
-            texts(NotificationTopic::Expiry).iter().any(|text| text.starts_with("The hub's certificate expires at"))
-        );
+        let says = |start: &str| texts(NotificationTopic::Expiry).iter().any(|text| text.starts_with(start));
+        assert!(says("certificate of at.hub.example expires on"));
+        hub.pass(30 * 365 * DAY_S);
+        for what in
+            ["certificate of at.hub.example", "certificate of the issuing CA", "certificate of the root", "the roster"]
+        {
+            assert!(says(&format!("{what} expired on")), "{what}");
+        }
     }
 }

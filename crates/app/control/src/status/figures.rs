@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use cresset_cli::deadlines::{Deadline, DeadlineLevel};
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::status::{self as log_status, SigningStatus};
 use cresset_hub::sync::evidence::{self, MirroredLogStatus};
@@ -75,6 +76,8 @@ pub struct HubMetricsSnapshot {
     pub stopped: bool,
     /// POSIX seconds at which the roster expires.
     pub roster_expires: u64,
+    /// Each deadline with its urgency.
+    pub deadlines: Vec<(DeadlineLevel, Deadline)>,
     /// POSIX seconds of the last backup; 0 if there is none.
     pub last_backup: u64,
     /// Whether PostgreSQL keeps erased rows in its files.
@@ -137,6 +140,7 @@ impl StatusService {
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
+            deadlines: self.deadlines().into_iter().map(|one| (one.level(self.log.now()), one)).collect(),
             last_backup: backup::last_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),

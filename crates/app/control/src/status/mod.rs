@@ -1,22 +1,26 @@
 //! The status of this hub and its peers.
 
+pub mod checks;
 pub mod commands;
 pub mod conditions;
+pub mod deadlines;
 pub mod figures;
+pub mod service_log;
 pub mod targets;
 pub mod text;
 pub mod types;
 pub(crate) mod upgrade;
 pub mod watches;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::ApiResult;
 use cresset_api::orders;
+use cresset_cli::deadlines::Deadline;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::IngestService;
@@ -34,12 +38,15 @@ use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
+use cresset_protocol::membership::snapshot::RosterWarning;
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::queues::Queue;
 use tokio::sync::watch;
 
-use self::types::{CappedCount, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, StatusResponse};
+use self::types::{
+    CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
+};
 use self::watches::{BlockListMonitor, TransferMonitor};
 use crate::contacts::ContactService;
 use crate::disk::{StoreMaintenance, missing_attachments};
@@ -47,6 +54,9 @@ use crate::limits::COUNTED_MAX;
 use crate::publish::holds::HeldPublishService;
 use crate::review::ReviewService;
 use crate::withdrawals::WithdrawalService;
+
+/// How many of the objects that wait for one hub are named.
+const QUEUED_NAMED_MAX: usize = 5;
 
 /// Reports the status of this hub and its peers.
 #[derive(Clone)]
@@ -68,6 +78,8 @@ pub struct StatusService {
     pub targets: Arc<targets::ConnectorRegistry>,
     pub block_lists: Arc<BlockListMonitor>,
     pub transfers: Arc<TransferMonitor>,
+    /// The certificates that the HTTPS listeners loaded.
+    pub https_deadlines: Arc<OnceLock<Vec<Deadline>>>,
     pub(super) started: UnixSeconds,
     pub(super) disk: StoreMaintenance,
     pub(super) reviews: ReviewService,
@@ -85,12 +97,12 @@ async fn status(State(control): State<StatusService>) -> ApiResult<StatusRespons
 }
 
 async fn peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
-    Ok(Json(control.peers().await?))
+    Ok(Json(control.peers()))
 }
 
 impl StatusService {
     /// Every other hub of the roster.
-    pub async fn peers(&self) -> Result<PeersResponse, ServiceError> {
+    pub fn peers(&self) -> PeersResponse {
         let snapshot = self.log.membership.snapshot();
         let connected = self.sync.network.peers();
         let mut peers = Vec::new();
@@ -106,6 +118,8 @@ impl StatusService {
             let head = log.and_then(|log| self.store.logs.head(&log).ok().flatten());
             let head_time = head.as_ref().map(|head| head.timestamp);
             let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
+            let dial = self.sync.network.last_dial(&hub.id);
+            let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
             peers.push(PeerResponse {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
@@ -118,9 +132,32 @@ impl StatusService {
                 log: standing,
                 pq: hub.pq.into(),
                 wire_version: self.sync.network.wire_version(&hub.id),
+                last_dial: dial.map(|dial| LastDial {
+                    address: dial.address,
+                    time: dial.time.0,
+                    failure: dial.failure,
+                }),
+                carrier: carrier.map(|carrier| carrier.country.to_string()),
+                clock_offset_s: self.sync.network.clock_offset(&hub.id),
             });
         }
-        Ok(PeersResponse { peers })
+        PeersResponse { clock_warning: checks::warning(&checks::clock(&peers, self.log.now())), peers }
+    }
+
+    /// The dates by which somebody must act, earliest first. Every warning about an expiry comes from this list.
+    pub fn deadlines(&self) -> Vec<Deadline> {
+        let mut all = deadlines::running(&self.lifecycle);
+        all.extend(self.https_deadlines.get().into_iter().flatten().cloned());
+        all.sort_by_key(|deadline| deadline.at);
+        all
+    }
+
+    fn queued(&self) -> Result<Vec<QueuedObjects>, ServiceError> {
+        let waiting = self.publisher.waiting_deliveries()?.into_iter().map(|(to, objects)| {
+            let named = objects.iter().take(QUEUED_NAMED_MAX).map(|object| object.hyphenated());
+            QueuedObjects { to, count: objects.len(), objects: named.collect() }
+        });
+        Ok(waiting.collect())
     }
 
     /// Returns this hub's status.
@@ -136,6 +173,8 @@ impl StatusService {
         let outbox = self.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
         let deferred = self.deferred();
+        let queued = self.queued()?;
+        let deadlines = self.deadlines();
         let counts = [
             (CappedCount::Objects, objects),
             (CappedCount::Outbox, outbox),
@@ -176,7 +215,9 @@ impl StatusService {
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
             groups_refusing_software_keys: token_only.map(|group| group.name.clone()).collect(),
             targets: self.targets.all(),
-            warnings: self.warnings(now),
+            warnings: self.warnings(now, &deadlines, &queued),
+            queued,
+            deadlines,
             disk: self.disk.disk(),
             database: self.lease.as_ref().map(writer_role),
             uptime_s: now.0.saturating_sub(self.started.0),
@@ -184,8 +225,14 @@ impl StatusService {
     }
 
     /// All warnings, most severe first.
-    fn warnings(&self, now: UnixSeconds) -> Vec<String> {
-        let mut backlogs: Vec<String> = self.targets.all().iter().filter_map(targets::warning).collect();
+    fn warnings(&self, now: UnixSeconds, deadlines: &[Deadline], queued: &[QueuedObjects]) -> Vec<String> {
+        let peers = self.peers();
+        let mut findings = checks::connections(&peers.peers);
+        findings.extend(queued.iter().filter_map(checks::deliveries));
+        let mut backlogs: Vec<String> = deadlines.iter().filter_map(|deadline| deadline.warning(now)).collect();
+        backlogs.extend(peers.clock_warning);
+        backlogs.extend(findings.iter().filter_map(checks::warning));
+        backlogs.extend(self.targets.all().iter().filter_map(targets::warning));
         backlogs.extend(self.holds.hold_warning());
         backlogs.extend(self.recalls.warnings());
         backlogs.extend(self.block_lists.warnings());
@@ -193,7 +240,7 @@ impl StatusService {
         self.warnings_with(now, Some(backlogs))
     }
 
-    /// The warnings for the console. Omits the token and certificate, which it checks separately, and counts of waiting items,
+    /// The warnings for the console. Omits the token, deadlines and peers, which it checks separately, and counts of waiting items,
     /// which the viewer may not be allowed to see.
     pub fn faults(&self, now: UnixSeconds) -> Vec<String> {
         self.warnings_with(now, None)
@@ -235,8 +282,7 @@ impl StatusService {
                 foreign.join(", ")
             ));
         }
-        warnings.extend(certificate::expiry_warning(&self.lifecycle, now).filter(|_| is_complete));
-        warnings.extend(certificate::revocation_warnings(&self.lifecycle, now));
+        warnings.extend(certificate::revocation_warnings(&self.lifecycle));
         warnings.extend(self.contacts.contacts_warning(now));
         match self.store.closed_publishes() {
             Ok(left) if left.is_empty() => {}
@@ -246,7 +292,9 @@ impl StatusService {
             )),
             Err(error) => warnings.push(error.to_string()),
         }
-        warnings.extend(snapshot.roster.warnings(now).iter().map(ToString::to_string));
+        let is_deadline =
+            |one: &RosterWarning| matches!(one, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_));
+        warnings.extend(snapshot.roster.warnings(now).iter().filter(|one| !is_deadline(one)).map(ToString::to_string));
         warnings
     }
 }

@@ -4,6 +4,7 @@ use cresset_api::Table;
 use cresset_api::output::target::target;
 use cresset_hub::text::{span, time};
 
+use super::checks;
 use super::types::{CappedCount, PeersResponse, PqKeyStorage, StatusResponse, WireVersions};
 use crate::disk::types::DiskState;
 
@@ -28,7 +29,13 @@ pub fn peers(answer: &PeersResponse) -> String {
             &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
         ]);
     }
-    table.render()
+    let mut notes = Table::new(0);
+    for (peer, path) in answer.peers.iter().filter_map(|peer| Some((peer, checks::path(peer)?))) {
+        notes.row([&peer.country, &path]);
+    }
+    answer.clock_warning.iter().for_each(|warning| notes.row(["clock", warning]));
+    let notes = notes.render();
+    if notes.is_empty() { table.render() } else { format!("{}\n{notes}", table.render()) }
 }
 
 /// Renders the output of `cresset status`.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use cresset_cli::deadlines::Deadline;
 use cresset_gateway::TargetStatus;
 use cresset_hub::log::status::SigningStatus;
+use cresset_hub::publish::queued::QueuedRecipient;
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::membership::roster::PqCustody;
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,9 @@ use crate::disk::types::DiskState;
 pub struct PeersResponse {
     /// Every other hub of the roster.
     pub peers: Vec<PeerResponse>,
+    /// Whose clock is wrong, if the clocks differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_warning: Option<String>,
 }
 
 /// One other hub.
@@ -43,6 +48,38 @@ pub struct PeerResponse {
     pub pq: PqKeyStorage,
     /// Highest wire version that both hubs support; absent if they have not connected since the start.
     pub wire_version: Option<u16>,
+    /// This hub's last attempt to connect to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_dial: Option<LastDial>,
+    /// The country of the hub that carries the session, if it is not direct.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carrier: Option<String>,
+    /// Its clock minus this hub's; absent without a session, and for hubs before 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_offset_s: Option<i64>,
+}
+
+/// An attempt to connect to another hub.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LastDial {
+    /// The addresses that were tried.
+    pub address: String,
+    /// POSIX seconds.
+    pub time: u64,
+    /// The cause, if it failed.
+    pub failure: Option<String>,
+}
+
+/// The objects that wait for direct delivery to one hub.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QueuedObjects {
+    /// The recipient.
+    #[serde(flatten)]
+    pub to: QueuedRecipient,
+    /// How many objects wait.
+    pub count: usize,
+    /// The UUIDs of up to five of them.
+    pub objects: Vec<String>,
 }
 
 /// Wire versions of the roster, this program and the other hubs.
@@ -107,6 +144,9 @@ pub struct StatusResponse {
     pub envelopes_missing: u64,
     /// Direct deliveries waiting for their recipient.
     pub outbox: u64,
+    /// The objects among them, by recipient. The rest are backups and contact cards.
+    #[serde(default)]
+    pub queued: Vec<QueuedObjects>,
     /// Open review cases.
     pub review: u64,
     /// Overdue review cases.
@@ -131,6 +171,9 @@ pub struct StatusResponse {
     /// The status of each connector.
     #[serde(default)]
     pub targets: Vec<TargetStatus>,
+    /// The dates by which somebody must act, earliest first.
+    #[serde(default)]
+    pub deadlines: Vec<Deadline>,
     /// Human-readable warnings.
     pub warnings: Vec<String>,
     /// Whether the store accepts writes.

@@ -5,3 +5,4 @@ mod queues;
 mod search;
 mod supersede;
 mod upgrade;
+mod warnings;

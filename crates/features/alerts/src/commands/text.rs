@@ -3,6 +3,7 @@
 use cresset_api::Table;
 use cresset_api::output::COLUMNS;
 use cresset_api::output::table::wrap;
+use cresset_hub::publish::queued;
 use cresset_hub::text::{clean, span, time};
 use cresset_interop::alert::{Alert, MessageKind};
 
@@ -15,15 +16,20 @@ use crate::views::{
 const BANNER: &str = "*** EXERCISE ***\n";
 
 pub(super) fn sent(what: &str, sent: &AlertSendResult) -> String {
-    let to = if sent.recipients.is_empty() { "no other hub".to_owned() } else { countries(&sent.recipients) };
-    format!("{what} {} sent to {to}.\n{}", sent.id, warnings(&sent.warnings))
+    outcome(what, sent, "sent to no other hub")
 }
 
 pub(super) fn warned(sent: &AlertSendResult) -> String {
-    let members =
-        if sent.recipients.is_empty() { String::new() } else { format!(" to {}", countries(&sent.recipients)) };
-    let id = &sent.id;
-    format!("Early warning {id} sent{members}.\n{}Deliveries: cresset alert show {id}\n", warnings(&sent.warnings))
+    format!("{}Deliveries: cresset alert show {}\n", outcome("Early warning", sent, "sent"), sent.id)
+}
+
+fn outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
+    let mut reached = sent.recipients.clone();
+    reached.retain(|hub| !sent.queued.iter().any(|queued| queued.domain == hub.domain));
+    let mut clauses = Vec::from_iter(sent.recipients.is_empty().then(|| without_hubs.to_owned()));
+    clauses.extend((!reached.is_empty()).then(|| format!("sent to {}", countries(&reached))));
+    clauses.extend(queued::describe(&sent.queued));
+    format!("{what} {} {}.\n{}", sent.id, clauses.join(", and "), warnings(&sent.warnings))
 }
 
 pub(super) fn acknowledged(entry: &AlertEntry) -> String {

@@ -74,7 +74,7 @@ async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> R
 /// tus clients use `HEAD`. `Upload-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
 /// publishes an upload that has all its bytes.
 #[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
-    responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients` and `warnings`.", body = Object))
+    responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients`, `queued` and `warnings`.", body = Object))
 )]
 async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
     versioned(routes.serve(caller, id, Method::GET, request).await)
@@ -270,6 +270,7 @@ fn outcome(upload: &UploadStatus, answer: Option<PublishResponse>) -> Value {
         "size": size,
         "state": if answer.hold.is_some() { "on-hold" } else { "published" },
         "recipients": Vec::from_iter(hubs.map(|hub| &hub.country)),
+        "queued": Vec::from_iter(answer.objects.iter().flat_map(|object| &object.queued)),
         "warnings": Vec::from_iter(answer.objects.iter().flat_map(|object| &object.warnings)),
     })
 }

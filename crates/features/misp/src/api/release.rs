@@ -25,7 +25,7 @@ pub(super) fn release(report: &PublishResponse) -> Result<Value> {
     }
     let held: BTreeMap<&str, usize> = held.into_iter().map(|(text, units)| (text, units.len())).collect();
     let goes_out = report.hold.as_ref().map(|hold| hold.due);
-    let mut release = json!({ "to": recipients, "held": held, "goes_out": goes_out });
+    let mut release = json!({ "to": recipients, "queued": object.queued, "held": held, "goes_out": goes_out });
     if let Some(fields) = release.as_object_mut().filter(|_| !object.quality.is_empty()) {
         fields.insert("advice".to_owned(), advice(&object.quality).into());
     }

@@ -12,13 +12,9 @@ use super::connection_keys::identity;
 pub use super::validity::CertificateValidity;
 use super::validity::judge;
 use crate::lifecycle::LifecycleService;
-use crate::membership::revocation;
-use crate::text::{span, time};
+use crate::text::time;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
-const DAY_S: u64 = 86_400;
-/// How long before expiry warnings begin.
-pub const WARN_SECONDS: u64 = 30 * DAY_S;
 
 /// Watches the certificate files, the roster and the clock.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
@@ -42,7 +38,6 @@ struct PresentedCertificate {
     /// The last error, so that it is logged once.
     fault: Option<String>,
     leaf: Vec<u8>,
-    warned: u64,
 }
 
 impl PresentedCertificate {
@@ -52,7 +47,6 @@ impl PresentedCertificate {
             tracing::warn!(error, "cannot use the certificate in the data directory");
         }
         self.fault = fault;
-        self.warn(lifecycle.log.now());
     }
 
     fn take_up(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
@@ -75,15 +69,6 @@ impl PresentedCertificate {
         }
         Ok(())
     }
-
-    /// Logs an expiry warning, at most once a day.
-    fn warn(&mut self, now: UnixSeconds) {
-        let left = CertificateValidity::read(&self.leaf).map(|life| life.until.0.saturating_sub(now.0));
-        if let Some(left) = left.filter(|left| *left < WARN_SECONDS && self.warned != now.0 / DAY_S) {
-            self.warned = now.0 / DAY_S;
-            tracing::warn!(left = span(left), "the certificate expires soon; run `cresset renew --certificate-only`");
-        }
-    }
 }
 
 /// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.
@@ -97,19 +82,8 @@ pub fn expires(lifecycle: &LifecycleService) -> UnixSeconds {
     life.map_or(UnixSeconds(0), |life| life.until)
 }
 
-/// A warning if the hub's certificate has expired, or will soon.
-pub fn expiry_warning(lifecycle: &LifecycleService, now: UnixSeconds) -> Option<String> {
-    match expires(lifecycle).0.checked_sub(now.0) {
-        None => Some("the certificate has expired: connections to and from other hubs fail".to_owned()),
-        Some(left) if left < WARN_SECONDS => {
-            Some(format!("the certificate expires in {}: `cresset renew --certificate-only`", span(left)))
-        }
-        Some(_) => None,
-    }
-}
-
-/// Warnings about revoked certificates and the revocation list.
-pub fn revocation_warnings(lifecycle: &LifecycleService, now: UnixSeconds) -> Vec<String> {
+/// Warnings about revoked certificates.
+pub fn revocation_warnings(lifecycle: &LifecycleService) -> Vec<String> {
     let mut warnings = Vec::new();
     let snapshot = lifecycle.membership.snapshot();
     for hub in lifecycle.membership.revocations().refused(snapshot.roster.version()) {
@@ -117,9 +91,6 @@ pub fn revocation_warnings(lifecycle: &LifecycleService, now: UnixSeconds) -> Ve
         warnings.push(format!(
             "{domain} gets rosters only: the issuing CA has revoked its certificate; ask the officers, whose next roster decides"
         ));
-    }
-    if let Some(due) = revocation::next_update(&lifecycle.log.data_dir, now).filter(|due| *due < now) {
-        warnings.push(format!("the revocation list is out of date since {}; the hub keeps working", time(due.0)));
     }
     warnings
 }
@@ -130,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_after_60_of_its_90_days() {
-        let day = |day: u64| UnixSeconds(1_800_000_000 + day * DAY_S);
+        let day = |day: u64| UnixSeconds(1_800_000_000 + day * 86_400);
         let life = CertificateValidity { from: day(0), until: day(90) };
         assert_eq!([59, 60, 100].map(|at| life.is_renewal_due(day(at))), [false, true, true]);
     }

@@ -14,7 +14,8 @@ use crate::lifecycle::LifecycleService;
 /// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertificateValidity {
-    pub(super) from: UnixSeconds,
+    /// The start of the period.
+    pub from: UnixSeconds,
     /// The expiry time.
     pub until: UnixSeconds,
 }

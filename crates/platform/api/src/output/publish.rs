@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cresset_hub::publish::queued;
 use cresset_hub::publish::response::{
     DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse, PublishedObject,
 };
@@ -134,10 +135,11 @@ pub fn object(object: &PublishedObject) -> String {
     out
 }
 
-/// Why nothing is released, what the operator overrode, and who has an earlier version. Not wrapped, so that commands can be
+/// Who is away, why nothing is released, what the operator overrode, and who has an earlier version. Not wrapped, so that commands can be
 /// copied.
 fn consequences(object: &PublishedObject) -> String {
-    let mut lines = Vec::new();
+    let verb = if object.release.is_some() { "is" } else { "would be" };
+    let mut lines = Vec::from_iter(queued::describe(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
     if let Some(why) = &object.not_released {
         lines.push(format!("No other hub gets it: {}.", why.reason));
         lines.extend(why.command.iter().map(|command| match command.starts_with("cresset policy ") {
@@ -334,6 +336,7 @@ mod tests {
             version: 3,
             units: 8,
             hubs,
+            queued: Vec::new(),
             views: vec![view(&["LU"], 41), view(&["AT", "BE", "EE", "FI"], 42)],
             release: Some(leaf(43)),
             refused: None,

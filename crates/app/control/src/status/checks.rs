@@ -1,0 +1,189 @@
+//! Judges deadlines, connections, clocks and deliveries, for `status`, `peers`, `doctor`, the service log and the console.
+
+use cresset_api::output::counted;
+use cresset_cli::deadlines::{Deadline, DeadlineLevel};
+use cresset_hub::publish::queued::{self, QueueReason};
+use cresset_hub::text::{span, time};
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
+pub use cresset_token::{TokenCheck as Finding, TokenCheckStatus as Verdict};
+
+use super::types::{PeerConnectionState, PeerResponse, PeerStatus, QueuedObjects};
+
+/// Clocks that differ by no more than this agree. It is well below the skew at which hubs reject each other's statements.
+const CLOCK_TOLERANCE_S: u64 = 60;
+/// The remedy for a wrong local clock.
+pub const SET_CLOCK: &str = "set the clock of this machine, and synchronise it with NTP";
+const CALL: &str = "if it lasts, call that hub (`cresset contacts`)";
+
+/// A finding with its remedy; `None` if all is well.
+pub(super) fn warning(finding: &Finding) -> Option<String> {
+    finding.remedy.map(|remedy| format!("{}; {remedy}", finding.finding))
+}
+
+/// Judges a deadline.
+pub fn deadline(deadline: &Deadline, now: UnixSeconds) -> Finding {
+    let name = deadline.kind.name();
+    match deadline.level(now) {
+        DeadlineLevel::Ok => Finding::ok(name, deadline.finding(now)),
+        DeadlineLevel::Due => Finding::warn(name, deadline.finding(now), deadline.kind.remedy()),
+        DeadlineLevel::Failed => Finding::fail(name, deadline.finding(now), deadline.kind.remedy()),
+    }
+}
+
+/// Names each active hub that is not connected, with the cause. Fails once the attempts to reach all of them have failed.
+pub fn connections(peers: &[PeerResponse]) -> Vec<Finding> {
+    const CHECK: &str = "other hubs";
+    let active: Vec<&PeerResponse> = peers.iter().filter(|peer| peer.standing == PeerStatus::Active).collect();
+    let mut findings = Vec::new();
+    let is_unreachable =
+        |peer: &&PeerResponse| peer.connection == PeerConnectionState::Away && failed_dial(peer).is_some();
+    if !active.is_empty() && active.iter().all(is_unreachable) {
+        let remedy = "nothing is sent or received: check this hub's firewall, proxy, certificate and clock";
+        findings.push(Finding::fail(CHECK, "no other hub is connected", remedy));
+    }
+    findings.extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, absence(peer)?, CALL))));
+    if findings.is_empty() {
+        findings.push(Finding::ok(CHECK, format!("{0} of {0} connected", active.len())));
+    }
+    findings
+}
+
+/// Says that an active hub has no full session, and why.
+pub(super) fn absence(peer: &PeerResponse) -> Option<String> {
+    let cause = path(peer).filter(|_| peer.connection != PeerConnectionState::Connected)?;
+    Some(format!("{} {} is not connected: {cause}", peer.country, peer.domain))
+}
+
+/// Why an active hub has no full, direct session; `None` if it has one.
+pub fn path(peer: &PeerResponse) -> Option<String> {
+    if peer.standing != PeerStatus::Active {
+        return None;
+    }
+    Some(match (peer.connection, failed_dial(peer)) {
+        (PeerConnectionState::Connected, None) => format!("connected through {}", peer.carrier.as_ref()?),
+        (PeerConnectionState::Connected, Some(dial)) => format!("connected through {}; {dial}", peer.carrier.as_ref()?),
+        (PeerConnectionState::Limited, _) => {
+            "only rosters are exchanged, because the rosters differ or one hub has barred the other".to_owned()
+        }
+        (PeerConnectionState::Away, dial) => dial.unwrap_or_else(|| "the next attempt has not ended yet".to_owned()),
+    })
+}
+
+fn failed_dial(peer: &PeerResponse) -> Option<String> {
+    let dial = peer.last_dial.as_ref()?;
+    Some(format!("{} ({}, last tried {})", dial.failure.as_ref()?, dial.address, time(dial.time)))
+}
+
+/// Compares the clocks. One is called wrong only if a majority of the hubs agree on another time.
+pub fn clock(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
+    const CHECK: &str = "clock";
+    let voters = peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected);
+    let hubs = voters.clone().count() + 1;
+    let offsets: Vec<(&str, i64)> =
+        voters.filter_map(|peer| Some((peer.country.as_str(), offset(peer, now)?))).collect();
+    let agree = |one: i64, other: i64| one.abs_diff(other) <= CLOCK_TOLERANCE_S;
+    let all = || offsets.iter().map(|(_, offset)| *offset).chain([0]);
+    let has_majority = |offset: i64| all().filter(|other| agree(offset, *other)).count() * 2 > hubs;
+    let differing = offsets.iter().filter(|(_, offset)| !agree(*offset, 0));
+    let differing = differing.map(|(hub, offset)| format!("the clock of {hub} is {}", difference(*offset)));
+    let differing = Vec::from_iter(differing).join(", ");
+    if offsets.is_empty() {
+        Finding::ok(CHECK, format!("{}; no other hub to compare with", time(now.0)))
+    } else if differing.is_empty() {
+        Finding::ok(CHECK, format!("{}, agrees with {}", time(now.0), counted(offsets.len(), "other hub")))
+    } else if has_majority(0) {
+        Finding::warn(CHECK, format!("{differing}; this hub agrees with the majority"), CALL)
+    } else if let Some(common) = all().find(|offset| has_majority(*offset)) {
+        let text = format!(
+            "this hub's clock is {}; most other hubs agree with each other",
+            difference(common.saturating_neg())
+        );
+        if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
+            Finding::fail(CHECK, text, SET_CLOCK)
+        } else {
+            Finding::warn(CHECK, text, SET_CLOCK)
+        }
+    } else {
+        let remedy = "check this machine with `timedatectl`, then call the other hub";
+        Finding::warn(CHECK, format!("{differing}; without a majority, either clock may be wrong"), remedy)
+    }
+}
+
+/// Hubs before 0.4.0 do not tell their time, but a checkpoint from the future shows that their clock is ahead.
+fn offset(peer: &PeerResponse, now: UnixSeconds) -> Option<i64> {
+    let ahead = peer.head_time.map(|head| head.saturating_sub(now.0)).filter(|ahead| *ahead > CLOCK_SKEW_SECONDS_MAX);
+    peer.clock_offset_s.or_else(|| i64::try_from(ahead?).ok())
+}
+
+/// An offset, to the nearest minute.
+fn difference(offset: i64) -> String {
+    format!("{} {}", span(offset.unsigned_abs() + 30), if offset > 0 { "ahead" } else { "behind" })
+}
+
+/// Warns of direct deliveries that make no progress.
+pub fn deliveries(waiting: &QueuedObjects) -> Option<Finding> {
+    let remedy = match waiting.to.reason {
+        QueueReason::Sending => return None,
+        QueueReason::NotAccepted => CALL,
+        _ => "delivery resumes with the connection; if it is urgent, call that hub (`cresset contacts`)",
+    };
+    let state = queued::describe(std::slice::from_ref(&waiting.to)).concat();
+    let more = if waiting.count > waiting.objects.len() { ", ..." } else { "" };
+    let text = format!("{} {state}: {}{more}", counted(waiting.count, "object"), waiting.objects.join(", "));
+    Some(Finding::warn("outbox", text, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::status::types::LastDial;
+
+    const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
+
+    fn peer(country: &str, offset: Option<i64>) -> PeerResponse {
+        let peer = json!({
+            "country": country, "domain": "hub.example", "hub": "00", "standing": "active", "connection": "connected",
+            "mirrored": 0, "lag": 0, "log": "growing", "pq": "software", "clock_offset_s": offset,
+        });
+        from_value(peer).unwrap()
+    }
+
+    fn away(country: &str) -> PeerResponse {
+        let dial = LastDial { address: "hub.example:7443".into(), time: NOW.0, failure: Some("refused".into()) };
+        PeerResponse { connection: PeerConnectionState::Away, last_dial: Some(dial), ..peer(country, None) }
+    }
+
+    #[test]
+    fn only_a_hub_that_reaches_nobody_fails() {
+        let verdicts = |peers: &[PeerResponse]| Vec::from_iter(connections(peers).into_iter().map(|one| one.verdict));
+        assert_eq!(verdicts(&[away("EE"), away("LU")]), [Verdict::Fail, Verdict::Warn, Verdict::Warn]);
+        assert_eq!(verdicts(&[peer("EE", None), away("LU")]), [Verdict::Warn]);
+        let left = PeerResponse { standing: PeerStatus::Left, ..away("LU") };
+        let inbound = PeerResponse { connection: PeerConnectionState::Connected, ..away("EE") };
+        assert_eq!(verdicts(&[left, inbound]), [Verdict::Ok]);
+        assert_eq!(
+            absence(&away("LU")).unwrap(),
+            "LU hub.example is not connected: refused (hub.example:7443, last tried 2026-09-21T14:13:20Z)"
+        );
+    }
+
+    #[test]
+    fn the_majority_decides_whose_clock_is_wrong() {
+        let old = PeerResponse { head_time: Some(NOW.0 + 1_200), ..peer("EE", None) };
+        for (peers, verdict, text) in [
+            ([peer("EE", Some(2)), peer("LU", Some(-1))], Verdict::Ok, "agrees with 2 other hubs"),
+            ([away("EE"), peer("LU", None)], Verdict::Ok, "no other hub to compare with"),
+            ([peer("EE", Some(1_199)), peer("LU", Some(0))], Verdict::Warn, "EE is 20 min ahead; this hub agrees"),
+            ([old, peer("LU", Some(0))], Verdict::Warn, "EE is 20 min ahead; this hub agrees"),
+            ([peer("AT", Some(-1_200)), peer("LU", Some(-1_201))], Verdict::Fail, "this hub's clock is 20 min ahead"),
+            ([peer("EE", Some(-1_200)), away("LU")], Verdict::Warn, "either clock may be wrong"),
+            ([peer("EE", Some(i64::MIN)), peer("LU", Some(i64::MAX))], Verdict::Warn, "either clock may be wrong"),
+        ] {
+            let found = clock(&peers, NOW);
+            assert!(found.verdict == verdict && found.finding.contains(text), "{found:?}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Collects the deadlines of this hub.
+
+use cresset_cli::deadlines::{Deadline, DeadlineKind};
+use cresset_hub::lifecycle::LifecycleService;
+use cresset_hub::lifecycle::renewal::certificate::{self, CertificateValidity};
+use cresset_hub::membership::revocation;
+use cresset_hub::state::data_dir::DataDir;
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
+
+/// The deadlines in the roster and the data directory. Those of other members are left to them and the officers.
+pub fn stored(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds) -> Vec<Deadline> {
+    let roster = chain.effective();
+    let own = roster.hub(me);
+    let mut all = vec![Deadline::new(DeadlineKind::Roster, "", roster.body().expires)];
+    all.extend(own.into_iter().flat_map(Deadline::of_hub));
+    all.extend(revocation::next_update(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
+    let Ok(files) = home.certificates() else { return all };
+    // After a replacement of the root, the hub's file has the old certificates until its next renewal.
+    let replaced = chain.ca_certificates().filter(|current| current.root != files.root);
+    let root = replaced.map_or(&files.root, |current| &current.root);
+    let issuing = replaced.map(|current| &current.issuing).or(files.chain.get(1));
+    let domain = own.map_or("this hub", |hub| hub.domain.as_str());
+    all.extend(files.chain.first().and_then(|leaf| of_certificate(DeadlineKind::Certificate, domain, leaf)));
+    all.extend(issuing.and_then(|issuing| of_certificate(DeadlineKind::IssuingCa, "", issuing)));
+    all.extend(of_certificate(DeadlineKind::Root, "", root));
+    all
+}
+
+/// The expiry of a DER certificate; `None` if it is invalid.
+pub fn of_certificate(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
+    CertificateValidity::read(der).map(|life| Deadline::new(kind, subject, life.until).issued_at(life.from))
+}
+
+/// The stored deadlines, corrected by what only the running hub knows.
+pub(super) fn running(lifecycle: &LifecycleService) -> Vec<Deadline> {
+    let log = &lifecycle.log;
+    let mut all = stored(&log.data_dir, &log.membership.chain(), &log.me, log.now());
+    // The hub keeps its old certificate if it cannot use the one on disk.
+    let in_use = certificate::expires(lifecycle);
+    if let Some(own) = all.iter_mut().find(|one| one.kind == DeadlineKind::Certificate && one.at != in_use.0) {
+        *own = Deadline::new(own.kind, &own.subject, in_use);
+    }
+    if let Some(desk) = lifecycle.renewal.desk().filter(|desk| desk.error.is_some()) {
+        let deadline = Deadline::new(DeadlineKind::IssuingService, &desk.address, in_use);
+        all.push(Deadline { cause: desk.error, ..deadline });
+    }
+    all
+}

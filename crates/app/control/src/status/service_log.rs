@@ -1,0 +1,36 @@
+//! Writes deadlines and wrong clocks to the service log.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::StatusService;
+use super::checks::{self, Verdict};
+
+const PERIOD: Duration = Duration::from_secs(30);
+const DAY_S: u64 = 86_400;
+
+/// Logs each warning when it appears or changes, and daily while it lasts. Never returns.
+pub async fn run(status: StatusService) {
+    let mut logged = BTreeSet::new();
+    loop {
+        let now = status.log.now();
+        let findings = tokio::task::block_in_place(|| {
+            let mut findings = vec![checks::clock(&status.peers().peers, now)];
+            findings.extend(status.deadlines().iter().map(|deadline| checks::deadline(deadline, now)));
+            findings
+        });
+        let warnings = findings
+            .iter()
+            .filter_map(|one| Some((now.0 / DAY_S, one.verdict == Verdict::Fail, checks::warning(one)?)));
+        let current: BTreeSet<(u64, bool, String)> = warnings.collect();
+        for (_, has_failed, text) in current.difference(&logged) {
+            if *has_failed {
+                tracing::error!("{text}");
+            } else {
+                tracing::warn!("{text}");
+            }
+        }
+        logged = current;
+        tokio::time::sleep(PERIOD).await;
+    }
+}

@@ -1,0 +1,42 @@
+//! What a hub without connections says about its releases and deadlines.
+
+use cresset_api::output::publish::object as publish_text;
+
+use super::intake::{EVENT, event, publish};
+use crate::fixture::TestNode;
+use crate::objects;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_to_an_absent_hub_is_reported_as_queued() {
+    const QUEUED: &str = "queued for LU, which is not connected";
+    let hub = TestNode::start(|_| ()).await;
+    for (line, verb) in [("--to LU --dry-run", "would be"), ("--to LU --hold 0", "is"), ("--to LU --hold 0", "is")] {
+        let text = publish_text(&publish(&hub.control, event(1_700_000_000, "tlp:red", 3), line).await);
+        assert!(text.contains(&format!("It {verb} {QUEUED}.")), "{text}");
+    }
+    let hub = hub.restart().await;
+    let shown = objects::text::object(&hub.control.objects.object(EVENT, Default::default()).await.unwrap());
+    assert!(shown.contains(&format!("NOT DELIVERED: {QUEUED}")), "{shown}");
+    let warnings = hub.control.status.status().await.unwrap().warnings.join("\n");
+    assert!(warnings.contains(&format!("1 object {QUEUED}: {EVENT}")), "{warnings}");
+    assert!(warnings.contains("EE ee.hub.example is not connected"), "{warnings}");
+
+    let queues = &hub.services.store.queues;
+    for (number, delivery) in queues.deliveries(100).unwrap() {
+        queues.finish_delivery(&delivery.to, number).unwrap();
+    }
+    assert!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.is_empty());
+    assert!(publish(&hub.control, event(1_700_000_000, "tlp:red", 3), "--to LU --hold 0").await.queued.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_warns_before_and_after_the_roster_expires() {
+    let hub = TestNode::start(|_| ()).await;
+    let status = &hub.control.status;
+    let left = status.status().await.unwrap().roster_expires - status.log.now().0;
+    for (seconds, text) in [(left - 3_600, "the roster expires on"), (20 * 86_400, "the roster expired on")] {
+        hub.pass(seconds);
+        let warnings = status.status().await.unwrap().warnings;
+        assert!(warnings.iter().any(|warning| warning.starts_with(text)), "{warnings:?}");
+    }
+}

@@ -1,0 +1,242 @@
+//! The dates by which somebody must act. Hubs and key holders take every threshold and text about them from here.
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
+use cresset_protocol::membership::roster::HubEntry;
+use serde::{Deserialize, Serialize};
+
+const DAY_S: u64 = 86_400;
+/// Days before a deadline at which a warning is repeated.
+const REMINDER_DAYS: [u64; 7] = [180, 90, 60, 30, 14, 7, 1];
+/// How often a warning is repeated after the deadline.
+const OVERDUE_REMINDER_S: u64 = 7 * DAY_S;
+
+/// What runs out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeadlineKind {
+    /// A hub's certificate.
+    Certificate,
+    /// The issuing CA's certificate.
+    IssuingCa,
+    /// The root certificate.
+    Root,
+    /// The roster in force.
+    Roster,
+    /// The certificate revocation list.
+    RevocationList,
+    /// A member's vetting.
+    Vetting,
+    /// The encryption keys that the roster lists ahead for a hub.
+    EncryptionKeys,
+    /// A failing issuing service, which must be back before the hub's certificate expires.
+    IssuingService,
+    /// The certificate of an HTTPS listener.
+    HttpsCertificate,
+}
+
+impl DeadlineKind {
+    /// How many days ahead warnings begin. Whatever renews itself does so earlier, and so causes no warning.
+    pub const fn notice_days(self) -> u64 {
+        match self {
+            Self::RevocationList => 1,
+            Self::Certificate | Self::HttpsCertificate => 21,
+            Self::Vetting | Self::EncryptionKeys => 30,
+            Self::Roster => 60,
+            Self::IssuingCa | Self::Root | Self::IssuingService => 365,
+        }
+    }
+
+    /// A short name for people.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Certificate => "certificate",
+            Self::IssuingCa => "issuing CA",
+            Self::Root => "root",
+            Self::Roster => "roster",
+            Self::RevocationList => "revocation list",
+            Self::Vetting => "vetting",
+            Self::EncryptionKeys => "encryption keys",
+            Self::IssuingService => "issuing service",
+            Self::HttpsCertificate => "HTTPS certificate",
+        }
+    }
+
+    /// The name in JSON and metrics.
+    pub fn code(self) -> String {
+        self.name().to_lowercase().replace(' ', "_")
+    }
+
+    /// Who must act, and how.
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Certificate => {
+                "the issuing service renews it; without one, the issuing CA runs `cresset-pki continue` and the hub \
+                 `cresset enrol finish FILE`"
+            }
+            Self::IssuingCa => "the issuing CA and the root renew it with `cresset-pki continue`",
+            Self::Root => "the root and the officers replace it: docs/guides/replace-the-root.md",
+            Self::Roster => "the officers renew it with `cresset-pki continue`",
+            Self::RevocationList => {
+                "hubs keep working; without an issuing service, the issuing CA runs `cresset-pki crl` and the hub \
+                 `cresset crl import FILE`"
+            }
+            Self::Vetting => {
+                "the officers vet a hub and run `cresset-pki roster next --vetted HUB=DATE`; an associate applies again"
+            }
+            Self::EncryptionKeys => "the hub runs `cresset renew`, and keeps using its last key until then",
+            Self::IssuingService => "tell the issuing CA, and check this hub's firewall or proxy",
+            Self::HttpsCertificate => "replace it and reload the hub: docs/guides/operator.md#deadlines",
+        }
+    }
+
+    /// How long after the deadline something stops working; `None` if nothing does.
+    const fn grace_seconds(self) -> Option<u64> {
+        match self {
+            Self::Certificate | Self::IssuingCa | Self::Root | Self::IssuingService | Self::HttpsCertificate => Some(0),
+            Self::Roster => Some(ROSTER_GRACE_SECONDS),
+            Self::RevocationList | Self::Vetting | Self::EncryptionKeys => None,
+        }
+    }
+}
+
+/// How urgent a deadline is. The numbers are the values of its metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeadlineLevel {
+    /// Nothing to do yet.
+    Ok = 0,
+    /// Somebody must act.
+    Due = 1,
+    /// Something has stopped working.
+    Failed = 2,
+}
+
+/// A date by which somebody must act.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deadline {
+    /// What runs out.
+    pub kind: DeadlineKind,
+    /// The member, listener or address concerned; empty for what the whole consortium shares.
+    pub subject: String,
+    /// The date, in POSIX seconds.
+    pub at: u64,
+    /// When warnings begin, in POSIX seconds.
+    pub warn_from: u64,
+    /// Why the issuing service fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+}
+
+impl Deadline {
+    /// A deadline with the notice period of its kind.
+    pub fn new(kind: DeadlineKind, subject: &str, at: UnixSeconds) -> Self {
+        let warn_from = at.0.saturating_sub(kind.notice_days() * DAY_S);
+        Self { kind, subject: subject.to_owned(), at: at.0, warn_from, cause: None }
+    }
+
+    /// Limits warnings to the last quarter of a certificate's life, so that a short-lived one does not warn all the time.
+    pub fn issued_at(self, issued: UnixSeconds) -> Self {
+        let last_quarter = self.at - self.at.saturating_sub(issued.0) / 4;
+        Self { warn_from: self.warn_from.max(last_quarter), ..self }
+    }
+
+    /// The deadlines in a hub's roster entry.
+    pub fn of_hub(hub: &HubEntry) -> Vec<Self> {
+        let mut all = Vec::from_iter(hub.vet_again.map(|at| Self::new(DeadlineKind::Vetting, &hub.domain, at)));
+        // A hub with a single key has not started monthly keys.
+        if let [_, .., last] = hub.encryption_keys.as_slice() {
+            all.push(Self::new(DeadlineKind::EncryptionKeys, &hub.domain, last.active_from));
+        }
+        all
+    }
+
+    /// Whether somebody must act.
+    pub const fn is_due(&self, now: UnixSeconds) -> bool {
+        now.0 >= self.warn_from
+    }
+
+    /// How urgent it is.
+    pub fn level(&self, now: UnixSeconds) -> DeadlineLevel {
+        match self.kind.grace_seconds() {
+            Some(grace) if now.0 >= self.at.saturating_add(grace) => DeadlineLevel::Failed,
+            _ if self.is_due(now) => DeadlineLevel::Due,
+            _ => DeadlineLevel::Ok,
+        }
+    }
+
+    /// A number that rises whenever people should be reminded; `None` until the deadline is due.
+    pub fn reminder(&self, now: UnixSeconds) -> Option<u64> {
+        let left = self.at.saturating_sub(now.0);
+        let before = REMINDER_DAYS.into_iter().filter(|days| left <= days * DAY_S).count() as u64;
+        let after = now.0.checked_sub(self.at).map_or(0, |late| 1 + late / OVERDUE_REMINDER_S);
+        self.is_due(now).then_some(before + after)
+    }
+
+    /// What runs out, such as `certificate of at.hub.example`.
+    pub fn what(&self) -> String {
+        let name = self.kind.name();
+        match self.kind {
+            DeadlineKind::Roster | DeadlineKind::RevocationList => format!("the {name}"),
+            DeadlineKind::IssuingCa | DeadlineKind::Root => format!("certificate of the {name}"),
+            DeadlineKind::EncryptionKeys => format!("supply of {name} of {}", self.subject),
+            DeadlineKind::IssuingService => format!("the {name} at {}", self.subject),
+            _ => format!("{name} of {}", self.subject),
+        }
+    }
+
+    /// What runs out and when.
+    pub fn finding(&self, now: UnixSeconds) -> String {
+        let timestamp = i64::try_from(self.at).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
+        let date = timestamp.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d").to_string();
+        let when = match self.at.saturating_sub(now.0).div_ceil(DAY_S) {
+            0 => format!("expired on {date}"),
+            1 => format!("expires on {date}, within a day"),
+            days => format!("expires on {date}, in {days} days"),
+        };
+        match &self.cause {
+            Some(cause) => format!("{} fails ({cause}), and this hub's certificate {when}", self.what()),
+            None => format!("{} {when}", self.what()),
+        }
+    }
+
+    /// The finding with its remedy, if the deadline is due.
+    pub fn warning(&self, now: UnixSeconds) -> Option<String> {
+        self.is_due(now).then(|| format!("{}: {}", self.finding(now), self.kind.remedy()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DeadlineLevel::{Due, Failed, Ok};
+    use super::*;
+
+    fn day(day: u64) -> UnixSeconds {
+        UnixSeconds(day * DAY_S)
+    }
+
+    #[test]
+    fn a_certificate_that_is_renewed_at_two_thirds_never_warns() {
+        for life in [6, 45, 90] {
+            let deadline = Deadline::new(DeadlineKind::HttpsCertificate, "", day(life)).issued_at(day(0));
+            assert_eq!([life / 3 * 2, life - 1, life].map(|at| deadline.level(day(at))), [Ok, Due, Failed]);
+        }
+    }
+
+    #[test]
+    fn a_roster_fails_after_its_grace_period() {
+        let roster = Deadline::new(DeadlineKind::Roster, "", day(100));
+        assert_eq!([39, 40, 113, 114].map(|at| roster.level(day(at))), [Ok, Due, Due, Failed]);
+        assert_eq!(roster.finding(day(95)), "the roster expires on 1970-04-11, in 5 days");
+        assert_eq!(roster.finding(day(100)), "the roster expired on 1970-04-11");
+    }
+
+    #[test]
+    fn reminders_go_on_after_the_deadline() {
+        let vetting = Deadline::new(DeadlineKind::Vetting, "at.hub.example", day(100));
+        let days: Vec<u64> =
+            (1..1_000).filter(|at| vetting.reminder(day(*at)) != vetting.reminder(day(at - 1))).collect();
+        assert_eq!(days[..7], [70, 86, 93, 99, 100, 107, 114]);
+        assert_eq!(days.last(), Some(&996));
+        assert_eq!(vetting.level(day(999)), Due);
+    }
+}
