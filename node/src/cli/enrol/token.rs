@@ -20,8 +20,11 @@ pub(super) fn initialise(
 ) -> Result<Option<Arc<dyn KeyStore>>, NodeError> {
     let KeyStoreConfig::Pkcs11(config) = config else { return Ok(None) };
     let TokenSelector::Label(label) = &config.token else { return Ok(None) };
-    let has_so_pin = so_pin_file.is_some() || std::io::stdin().is_terminal();
-    if !has_so_pin || check_init_token(&config.module, None, label).is_err() {
+    if so_pin_file.is_none() && !std::io::stdin().is_terminal() {
+        return Ok(None);
+    }
+    cresset_token::load_module(&config.module, config.profile.as_deref())?;
+    if check_init_token(&config.module, None, label).is_err() {
         return Ok(None);
     }
     eprintln!("No token has the label `{label}`: initialising an empty one.");
