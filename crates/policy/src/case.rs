@@ -142,7 +142,8 @@ fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseEr
         own_hub: context.hub("ownHub")?,
         own_groups: context.groups("ownGroups")?.unwrap_or_default(),
         exercise: context.flag("exercise")?,
-        direct: context.flag("direct")?,
+        // The two attributes belong to different actions, and share one field.
+        direct: context.flag("direct")? | context.flag("history")?,
         owner: context.flag("owner")?,
         ..DecisionContext::new(now, own_country)
     };

@@ -214,6 +214,7 @@ impl EntityBuilder {
         let mut put = |key: &str, value| context.insert(key.to_owned(), value);
         match input.question {
             PolicyAction::Release | PolicyAction::Relay => {
+                put("history", Expr::new_bool(situation.direct));
                 put("only", Expr::new_bool(situation.only));
                 put("addressedGroups", groups(&situation.addressed_groups));
                 put("exercise", Expr::new_bool(situation.exercise));

@@ -44,13 +44,16 @@ pub struct Rule {
 /// Id of the rule that withholds part of an object because the recipient may not get its top-level fields (the container).
 pub const CONTAINER_HELD: &str = "container-held";
 
+/// Id of the rule that limits a history release to the hubs and units that its grant covers.
+pub const OUTSIDE_HISTORY_GRANT: &str = "outside-history-grant";
+
 /// Id of the rule that is reported when no rule permits or forbids.
 pub const DEFAULT_DENY: &str = "default-deny";
 /// Id of the rule that denies when evaluation fails, so that a skipped `forbid` cannot release anything.
 pub const EVALUATION_FAILED: &str = "evaluation-failed";
 
 impl Rule {
-    pub(crate) fn built_in() -> [Self; 3] {
+    pub(crate) fn built_in() -> [Self; 4] {
         let rule = |id: &str, words: &str, review, rank| Self {
             id: id.to_owned(),
             words: words.to_owned(),
@@ -63,6 +66,7 @@ impl Rule {
             rule(DEFAULT_DENY, "no rule permits it", false, u32::MAX),
             rule(EVALUATION_FAILED, "a rule could not be evaluated, so nothing is released", true, 0),
             rule(CONTAINER_HELD, "the object itself is held, and nothing can be read without it", false, u32::MAX),
+            rule(OUTSIDE_HISTORY_GRANT, "this release is history, and its grant does not cover it", false, u32::MAX),
         ]
     }
 }

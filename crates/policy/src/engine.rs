@@ -29,6 +29,10 @@ pub use self::RuleAnnotationError as AnnotationFault; // former name
 /// `released_engines` test. If any decision changes, see [`mod@crate::replay`].
 pub const ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3";
 
+/// The engine version of history releases: [`ENGINE_VERSION`] with `context.history` set. Verifiers that predate history report
+/// these releases as not replayed, instead of as invalid.
+pub const HISTORY_ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3+history";
+
 /// Maximum number of cached decisions. A full cache is cleared, which affects only speed.
 pub const DECISIONS_CACHED_MAX: usize = 1 << 16;
 

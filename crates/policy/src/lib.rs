@@ -26,6 +26,7 @@ pub mod detectors;
 pub mod engine;
 mod error;
 pub mod explain;
+pub mod history;
 pub mod input;
 mod misp_defaults;
 pub mod obligation;

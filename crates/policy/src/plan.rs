@@ -20,6 +20,7 @@ use crate::release::{ReleaseAudit, ReleaseError};
 pub mod approval;
 mod build;
 pub mod file;
+mod history;
 mod hubs;
 mod table;
 mod unclear;

@@ -8,8 +8,8 @@ use cresset_protocol::limits::{ATTRIBUTES_MAX, HUBS_MAX, RELEASE_AUDIT_BYTES_MAX
 use minicbor::{Decode, Decoder, Encode};
 use thiserror::Error;
 
-use crate::decision::Outcome;
-use crate::engine::ENGINE_VERSION;
+use crate::decision::{OUTSIDE_HISTORY_GRANT, Outcome};
+use crate::engine::{ENGINE_VERSION, HISTORY_ENGINE_VERSION};
 use crate::input::{CarrierScope, DecisionContext, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts};
 use crate::obligation::Obligation;
 use crate::overrides::{Interventions, Overrides};
@@ -97,6 +97,11 @@ pub struct RecordedDecision {
 }
 
 impl RecordedDecision {
+    /// The decision that a history release records, without evaluating policy, for what its grant does not cover.
+    pub(crate) fn outside_history_grant() -> Self {
+        Self { outcome: Outcome::Forbid, rules: vec![OUTSIDE_HISTORY_GRANT.to_owned()], obligations: BTreeSet::new() }
+    }
+
     /// The obligations that change content.
     fn changes(&self) -> BTreeSet<Obligation> {
         self.obligations.iter().copied().filter(|duty| duty.changes_content()).collect()
@@ -144,11 +149,23 @@ impl ReleaseAudit {
     /// The encoding is not canonical or the table is inconsistent; [`ReleaseError::OtherEngine`] for another engine's format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ReleaseError> {
         let audit: Self = codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX).map_err(|error| match engine_of(bytes) {
-            Some(engine) if engine != ENGINE_VERSION => ReleaseError::OtherEngine(engine.to_owned()),
+            Some(engine) if ![ENGINE_VERSION, HISTORY_ENGINE_VERSION].contains(&engine) => {
+                ReleaseError::OtherEngine(engine.to_owned())
+            }
             _ => error.into(),
         })?;
         audit.check()?;
         Ok(audit)
+    }
+
+    /// Whether this is a release of [history](crate::history).
+    pub fn is_history(&self) -> bool {
+        self.engine == HISTORY_ENGINE_VERSION
+    }
+
+    /// The context that the rules see.
+    pub(crate) fn context(&self) -> DecisionContext {
+        DecisionContext { direct: self.is_history(), ..self.situation.clone() }
     }
 
     /// Number of units.
@@ -177,7 +194,7 @@ impl ReleaseAudit {
     pub fn input(&self, class: u32, recipient: usize) -> Option<DecisionInput> {
         let marking = self.classes.get(usize::try_from(class).ok()?)?.clone();
         let hub = self.recipients.get(recipient)?.clone();
-        Some(DecisionInput::release(marking, hub, self.situation.clone()))
+        Some(DecisionInput::release(marking, hub, self.context()))
     }
 
     /// The marking classes released to a recipient. Empty if the object's top-level unit is withheld, as all others depend on it.

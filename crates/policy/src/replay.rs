@@ -114,7 +114,8 @@ pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
     if let Err(error) = audit.check() {
         return ReplayResult::Malformed { reason: error.to_string() };
     }
-    match EVALUATORS.iter().find(|evaluator| evaluator.name == audit.engine) {
+    let engine = audit.engine.strip_suffix("+history").unwrap_or(&audit.engine);
+    match EVALUATORS.iter().find(|evaluator| evaluator.name == engine) {
         Some(evaluator) => (evaluator.replay)(audit, bundles),
         None => ReplayResult::NotReplayed { reason: format!("decided by engine `{}`", audit.engine) },
     }
@@ -138,6 +139,9 @@ fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
             let (Some(input), Some(logged)) = (audit.input(class, at), audit.answer(class, at)) else {
                 return ReplayResult::Malformed { reason: "a decision is missing".to_owned() };
             };
+            if audit.is_history() && *logged == RecordedDecision::outside_history_grant() {
+                continue;
+            }
             let found = RecordedDecision::from(engine.decide(&input).as_ref());
             if found != *logged {
                 let logged = logged.to_string();
@@ -145,7 +149,7 @@ fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
             }
             decisions += 1;
         }
-        let found = engine.relay(marking, &audit.situation);
+        let found = engine.relay(marking, &audit.context());
         let logged = audit.relay.get(class as usize).copied();
         if logged != Some(found) {
             let logged = logged.map_or("nothing", |scope| scope.words()).to_owned();

@@ -32,6 +32,7 @@ pub struct DecisionContext {
     #[n(6)]
     pub exercise: bool,
     /// For `admit`: the object was delivered directly. For an export without a `surface`: the destination is a language model.
+    /// For `release` and `relay`: the release is history for a new member.
     #[n(7)]
     pub direct: bool,
     /// The requester owns the object (withdraw only).

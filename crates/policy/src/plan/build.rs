@@ -35,12 +35,22 @@ pub fn plan_release_in(
     let units = planned_units(object)?;
     let situation = situation(object, addressing, origin);
     let audit = table::decide(schema, engine, object, &units, &recipients, addressing, situation)?;
+    let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
+    plan_of(engine, audit, units, &domain)
+}
+
+/// The plan that follows from a decision table.
+pub(super) fn plan_of(
+    engine: &Engine,
+    audit: ReleaseAudit,
+    units: Vec<PlannedUnit>,
+    domain: &dyn Fn(&HubId) -> String,
+) -> Result<ReleasePlan, PlanError> {
     let views = views(&audit, &units);
     views.iter().try_for_each(|view| view.marking.check_limits()).map_err(PlanError::Marking)?;
-    let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
-    let mut hubs = audit.hub_plans(engine, &domain);
+    let mut hubs = audit.hub_plans(engine, domain);
     hubs.iter_mut().for_each(|plan| plan.view = views.iter().position(|view| view.hubs.contains(&plan.hub)));
-    Ok(ReleasePlan { object: object.uuid, version: object.version, units, views, hubs, audit })
+    Ok(ReleasePlan { object: audit.object, version: audit.version, units, views, hubs, audit })
 }
 
 /// Merges each unit's marking with the container's, so that no unit is less restricted, whatever the parser produced.

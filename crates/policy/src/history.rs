@@ -1,0 +1,126 @@
+//! History: a version that was released earlier is released again, to hubs that joined the consortium or a sharing group since
+//! (`protocol-spec/22-history.md`). Hubs and auditors share these limits, which no policy can widen.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{GroupId, UnixSeconds};
+use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
+use cresset_protocol::log::slot::LeafRef;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
+use minicbor::{Decode, Encode};
+
+use crate::input::MarkingClass;
+use crate::release::{Approver, ReleaseAudit, ReleaseError};
+
+/// The extension key of history, both in a decision table and in a PUBLISH share.
+const EXTENSION_KEY: u32 = 1002;
+
+/// The grant under which history is released.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct HistoryScope {
+    /// The sharing group, or `None` for what went to the whole consortium.
+    #[n(0)]
+    pub group: Option<GroupId>,
+    /// The operator who approved the release of the group's TLP:AMBER.
+    #[n(1)]
+    pub approver: Option<Approver>,
+}
+
+impl HistoryScope {
+    /// The marking classes of a decision table that this grant covers.
+    pub fn covered_classes(&self, table: &ReleaseAudit) -> BTreeSet<u32> {
+        let has_group = |groups: &BTreeSet<GroupId>| self.group.is_some_and(|group| groups.contains(&group));
+        let is_marked = |class: &MarkingClass| class.groups.as_ref().is_some_and(has_group);
+        let is_addressed = has_group(&table.situation.addressed_groups);
+        let is_in_scope = self.group.is_none() || table.classes.iter().any(is_marked);
+        if !is_addressed && (table.situation.only || !is_in_scope) {
+            return BTreeSet::new();
+        }
+        let covers = |class: &MarkingClass| match class.tlp {
+            _ if class.groups.is_some() && !is_marked(class) => false,
+            Tlp::Clear | Tlp::Green => true,
+            Tlp::Amber => self.approver.is_some() && (is_addressed || is_marked(class)),
+            Tlp::AmberStrict | Tlp::Red => false,
+        };
+        (0u32..).zip(&table.classes).filter(|(_, class)| covers(class)).map(|(number, _)| number).collect()
+    }
+
+    /// The covered classes of an earlier release that went to some hub then. Empty unless the container's is among them.
+    pub fn eligible_classes(&self, earlier: &ReleaseAudit) -> BTreeSet<u32> {
+        let released: BTreeSet<u32> =
+            (0..earlier.recipients.len()).flat_map(|recipient| earlier.released_classes(recipient)).collect();
+        let eligible = &self.covered_classes(earlier) & &released;
+        let is_anonymous = |class: &u32| earlier.classes.get(*class as usize).is_some_and(|it| it.strip_attribution);
+        // A view without the anonymous units would name the author whom they hide.
+        let names_author = released.iter().any(is_anonymous) && !eligible.iter().any(is_anonymous);
+        let has_container = earlier.container_class().is_some_and(|container| eligible.contains(&container));
+        if has_container && !names_author { eligible } else { BTreeSet::new() }
+    }
+}
+
+/// What a history release states beside its decision table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct HistoryRecord {
+    /// The grant.
+    #[n(0)]
+    pub scope: HistoryScope,
+    /// A PUBLISH leaf of the earlier release.
+    #[n(1)]
+    pub parent: LeafRef,
+    /// The time of that leaf.
+    #[n(2)]
+    pub first_released: UnixSeconds,
+}
+
+impl HistoryRecord {
+    /// Reads the record from an encoded decision table.
+    pub fn of_table(table: &[u8]) -> Option<Self> {
+        #[derive(Decode)]
+        #[cbor(map)]
+        struct Extensions {
+            #[n(1002)]
+            history: Option<HistoryRecord>,
+        }
+        minicbor::decode::<Extensions>(table).ok()?.history
+    }
+
+    /// Adds the record to an encoded decision table.
+    ///
+    /// # Errors
+    /// Fails if the table becomes too large.
+    pub fn add_to_table(&self, table: &mut Vec<u8>) -> Result<(), ReleaseError> {
+        add_extension(table, self);
+        if table.len() > RELEASE_AUDIT_BYTES_MAX { Err(ReleaseError::TooLarge { len: table.len() }) } else { Ok(()) }
+    }
+
+    /// Encodes the share of a view of this release, with its parent and the time of the earlier release.
+    pub fn encode_share(&self, mut share: PublishShare) -> Vec<u8> {
+        share.parents = Some(vec![ParentRef { log: self.parent.log, leaf: self.parent.leaf }]);
+        let mut bytes = share.to_bytes();
+        add_extension(&mut bytes, &self.first_released);
+        bytes
+    }
+}
+
+/// If an encoded PUBLISH share belongs to history, the time of the earlier release.
+pub fn first_released(share: &[u8]) -> Option<UnixSeconds> {
+    #[derive(Decode)]
+    #[cbor(map)]
+    struct Extensions {
+        #[n(1002)]
+        first_released: Option<UnixSeconds>,
+    }
+    minicbor::decode::<Extensions>(share).ok()?.first_released
+}
+
+fn add_extension(map: &mut Vec<u8>, value: &impl Encode<()>) {
+    // Both maps have fewer than 23 entries, so the first byte holds their number. This key sorts last.
+    if let Some(head) = map.first_mut() {
+        *head += 1;
+        map.extend([codec::encode(&EXTENSION_KEY), codec::encode(value)].concat());
+    }
+}
