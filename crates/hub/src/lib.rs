@@ -29,6 +29,7 @@
 //! | [`ingest`] | Open, admit, store |
 //! | [`sync`] | Replication |
 //! | [`lifecycle`] | Enrol, rotate, recover, leave |
+//! | [`history`] | Earlier objects for new members |
 //! | [`startup`] | Builds the services and lists their background tasks |
 
 #![warn(missing_docs)]
@@ -44,6 +45,7 @@ pub mod datasets;
 pub mod detection;
 pub mod duration;
 pub mod error;
+pub mod history;
 pub mod http;
 pub mod imports;
 pub mod ingest;

@@ -154,6 +154,12 @@ impl Store {
         Ok(state)
     }
 
+    /// The log and index of the leaf with this idempotency key. `None` if there is none, or while it is queued.
+    pub fn published_leaf(&self, key: &PublishKey) -> Result<Option<(LogId, LeafIndex)>> {
+        let state: Option<PublishState> = self.db.get_row(Cf::PublishKey, key.0)?;
+        Ok(state.and_then(|state| self.logs.id_of(LogNumber(state.log?)).zip(state.index)))
+    }
+
     /// Entries of one kind that are durable and have no index yet, oldest first.
     pub fn queued_entries(&self, kind: LeafKind) -> Result<Vec<Entry>> {
         let leaves = self.intakes()?.into_iter().flat_map(|(_, intake)| intake.leaves);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::record::AuditPart;
 use zeroize::Zeroizing;
 
@@ -253,17 +254,21 @@ impl Store {
             // Whether the last policy decision is no longer valid. The leaves that it permitted follow it, and are dropped too.
             let mut falls = false;
             for leaf in leaves {
-                let is_decision = leaf.object.is_some();
+                // A history release has a key instead of an object. It is dropped, because the hub repeats it by itself.
+                let is_history = leaf.publish_key.is_some()
+                    && leaf.opening.as_ref().is_some_and(|opening| ReleaseShare::decode(&opening.share).is_ok());
+                let is_decision = leaf.object.is_some() || is_history;
                 if is_decision || leaf.entry.opening.is_some() {
                     let stands = stands(&leaf.entry, leaf.audit.as_ref());
                     falls = if is_decision { !stands } else { falls };
                 }
                 match leaf.publish_key {
-                    _ if falls && is_decision => {
+                    _ if falls && leaf.object.is_some() => {
                         put_queued(&mut batch, CLOSED | next, false, vec![leaf]);
                         (next, taken) = (next + 1, taken + 1);
                     }
                     Some(key) if falls => {
+                        taken += usize::from(is_history);
                         batch.delete(Cf::PublishKey, key.0);
                         leaf.let_go(&mut batch);
                     }

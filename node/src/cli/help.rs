@@ -36,7 +36,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Monitor", &["console", "status", "peers", "doctor", "notify"]),
     ("Respond to an incident", &["alert", "release", "peer", "impact", "concerns", "contacts"]),
     ("Back up and recover", &["backup", "restore", "recover", "gate", "next-generation"]),
-    ("Membership", &["renew", "proposals", "roster", "crl", "leave"]),
+    ("Membership", &["renew", "proposals", "roster", "crl", "history", "leave"]),
     ("Audit", &["export", "evidence", "orders"]),
 ];
 

@@ -30,9 +30,9 @@ use cresset_control::renewal::commands::CrlCommand;
 use cresset_control::roster::commands::RosterCommand;
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_control::{
-    accounts, benign, console, contacts, contributions, export, impact, leaving, legal_holds, list, log, marking,
-    objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status, subject,
-    withdrawals,
+    accounts, benign, console, contacts, contributions, export, history, impact, leaving, legal_holds, list, log,
+    marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
+    subject, withdrawals,
 };
 
 use self::config::ConfigCommand;
@@ -146,6 +146,8 @@ pub(crate) enum Command {
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::commands::BenignCommand),
+    /// Show the earlier objects that this hub gives to new members or gets as one, and approve a group's TLP:AMBER.
+    History(history::commands::HistoryArguments),
     /// Declare your country's sites so that no hub blocks them, and review those of others.
     #[command(subcommand)]
     Sites(sites::commands::SitesCommand),
@@ -278,6 +280,7 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Match(command) => cresset_matching::commands::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_constituents::commands::run(&client(config)?, arguments, output),
         Command::Report(arguments) => cresset_report::commands::run(&client(config)?, arguments, output),
+        Command::History(arguments) => history::commands::run(&client(config)?, arguments, output),
         Command::Sites(command) => sites::commands::run(&client(config)?, command, output),
         Command::Benign(command) => benign::commands::run(&client(config)?, command, output),
         Command::Exploited(command) => cresset_analysis::commands::exploited::run(&client(config)?, command, output),

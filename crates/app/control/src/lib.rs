@@ -17,6 +17,7 @@ pub mod export;
 #[cfg(test)]
 mod fixture;
 pub mod help;
+pub mod history;
 pub mod impact;
 pub mod leaving;
 pub mod legal_holds;
@@ -164,6 +165,7 @@ impl ControlServices {
                 lifecycle: lifecycle(),
                 contributions: contributions.clone(),
                 submissions: queue.clone(),
+                history: services.history.clone(),
                 replication: services.replication.clone(),
                 sign_us: services.sign_us.clone(),
                 timestamps: Arc::default(),

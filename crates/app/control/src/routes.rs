@@ -17,8 +17,8 @@ use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
 use crate::subject::SubjectRequests;
 use crate::{
-    ControlServices, accounts, benign, contacts, contributions, disk, explain, export, impact, leaving, legal_holds,
-    list, log, orders, plans, policy, recovery, renewal, review, sites, status, subject, withdrawals,
+    ControlServices, accounts, benign, contacts, contributions, disk, explain, export, history, impact, leaving,
+    legal_holds, list, log, orders, plans, policy, recovery, renewal, review, sites, status, subject, withdrawals,
 };
 
 impl ControlServices {
@@ -44,6 +44,7 @@ impl ControlServices {
             .merge(disk::routes(self.disk.clone()))
             .merge(explain::routes(self.explainer.clone()))
             .merge(export::routes(self.export.clone()))
+            .merge(history::routes(services.history.clone(), self.orders.clone()))
             .merge(holds::routes(self.holds.clone()))
             .merge(impact::routes(self.logs.clone()))
             .merge(leaving::routes(self.leave.clone()))

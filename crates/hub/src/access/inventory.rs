@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_policy::history;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -109,6 +110,17 @@ impl AccessService {
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();
         Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
+    }
+
+    /// If a version came as history, when its origin first released it. Such a version is not news.
+    pub fn first_released(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
+        let me = self.log.me;
+        let has_grant = self.log.membership.snapshot().history.iter().any(|request| request.hubs.contains(&me));
+        if !has_grant || handle.origin == me || handle.is_draft() {
+            return Ok(None);
+        }
+        let opening = self.catalog.store.logs.opening(&handle.object.log, handle.object.index)?;
+        Ok(opening.and_then(|opening| history::first_released(&opening.share)).map(|time| time.min(handle.stored)))
     }
 
     /// The version that first contained all of this one's content; see

@@ -1,6 +1,6 @@
 //! The inputs of derived objects, as far as a principal may see them.
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
 use super::decision::ReadGrant;
@@ -27,6 +27,11 @@ impl Reader<'_> {
         let mut uuids = Vec::from_iter(named.into_iter().map(|(uuid, _)| uuid));
         uuids.dedup();
         uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
+    }
+
+    /// When a version was news: when it was stored here or, if it came as history, when it was first released.
+    pub fn reported_at(&self, handle: &ObjectHandle) -> Result<UnixSeconds, StoreError> {
+        Ok(self.access.first_released(handle)?.unwrap_or(handle.stored))
     }
 
     /// Where an object comes from if it came by transfer, unless its origin must not be named.

@@ -83,6 +83,8 @@ impl Catalog {
                 Err(error) => return Err(error),
             }
         }
+        // The parent of history is an earlier release of the same object.
+        inputs.remove(&(object.uuid, object.version));
         Ok(inputs)
     }
 }

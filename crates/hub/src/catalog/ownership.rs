@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
 
-use super::Catalog;
+use super::{Catalog, history};
 
 pub(crate) use imported::{ImportRecord, returnable_row};
 pub(crate) use register::Claimant;
@@ -29,6 +29,8 @@ pub fn accepted_versions(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectR
 pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut versions = accepted_versions(&catalog.store, uuid)?;
     versions.retain(|record| record.origin == catalog.me);
+    // Callers read the last copy of a version, so that must not be a partial view that a restore fetched back from a peer.
+    versions.sort_by_key(|record| (record.object.version, record.header.is_none()));
     Ok(versions)
 }
 
@@ -41,6 +43,12 @@ pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
     let audit = catalog.store.logs.audit_part(&record.object.log, record.object.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
+}
+
+/// The [`release_table`] of a local copy, and those of its history releases. Together they name all its recipients.
+pub(crate) fn release_tables(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<ReleaseAudit>, StoreError> {
+    let later = history::releases(&catalog.store, record)?;
+    std::iter::once(record).chain(&later).filter_map(|release| release_table(catalog, release).transpose()).collect()
 }
 
 /// Whether a local copy was stored without being released to any other hub.

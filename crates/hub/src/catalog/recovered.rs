@@ -18,7 +18,7 @@ const ENTRIES_PER_READ: u64 = 1_024;
 const RELEASE_LEAVES_MAX: u64 = 2 * HUBS_MAX as u64;
 
 /// Points a copy that was fetched back from a peer at its RELEASE log entry. `None` if that entry's private part is still lost.
-pub(super) fn at_release(store: &Store, record: &ObjectRecord) -> Result<Option<ObjectRecord>, StoreError> {
+pub(crate) fn at_release(store: &Store, record: &ObjectRecord) -> Result<Option<ObjectRecord>, StoreError> {
     let ObjectRef { uuid, version, log, index: view } = record.object;
     for index in (view.0.saturating_sub(RELEASE_LEAVES_MAX)..view.0).rev().map(LeafIndex) {
         let Some(opening) = store.logs.opening(&log, index)? else { break };

@@ -14,7 +14,7 @@ use cresset_provenance::objects::ObjectRecord;
 use minicbor::{Decode, Encode};
 
 use super::ownership::release_table;
-use super::{Catalog, recovered};
+use super::{Catalog, history, recovered};
 
 /// A per-recipient view of a released object, identified by the log leaf that WITHDRAW and ERASE entries refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -54,14 +54,27 @@ impl Catalog {
         let mut seen = BTreeSet::new();
         for record in records {
             let release = if record.header.is_some() { recovered::at_release(&self.store, record)? } else { None };
-            let record = release.as_ref().unwrap_or(record);
-            views.extend(self.views_of(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
+            let first = self.views_of_release(release.as_ref().unwrap_or(record))?;
+            views.extend(first.into_iter().chain(self.history_views(record)?).filter(|view| seen.insert(view.leaf)));
         }
         Ok(views)
     }
 
-    /// The views of a local copy. A copy is stored at its RELEASE leaf or, if recovered from another hub, at its view's leaf.
+    /// The views of a local copy, including those that new members got as history.
     pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
+        Ok([self.views_of_release(record)?, self.history_views(record)?].concat())
+    }
+
+    pub(crate) fn history_views(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
+        let mut views = Vec::new();
+        for release in history::releases(&self.store, record)? {
+            views.extend(self.views_of_release(&release)?);
+        }
+        Ok(views)
+    }
+
+    /// The views of one release. A copy is stored at its RELEASE leaf or, if recovered from another hub, at its view's leaf.
+    fn views_of_release(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let log = record.object.log;
         let at = record.object.index;
         let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {

@@ -134,7 +134,7 @@ impl<'a> IndicatorAssessor<'a> {
         indicators: &[Indicator],
     ) -> Result<Vec<DetectionDecision>, StoreError> {
         let sighted = handle.map(|handle| self.sightings.summaries(&self.reader, handle)).transpose()?;
-        let stored = handle.map_or(UnixSeconds(self.now), |handle| handle.stored);
+        let stored = handle.map_or(Ok(UnixSeconds(self.now)), |handle| self.reader.reported_at(handle))?;
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
             let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.values_to_look_up(indicator)).collect();
@@ -266,12 +266,13 @@ impl<'a> IndicatorAssessor<'a> {
         let reader = self.reader.without_red().unmarked();
         let Some(handle) = reader.current(object)? else { return Ok(None) };
         let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+        let reported = reader.reported_at(&handle)?;
         let make = |authorised: AuthorisedView| {
             let view = authorised.view();
             let all = indicators(self.sightings.catalog.formats.schema(&view.share().media_type), view);
             let mut reports = Vec::new();
             for indicator in all.filter(|indicator| indicator.to_detect) {
-                let report = IndicatorReport::of(&indicator, handle.stored);
+                let report = IndicatorReport::of(&indicator, reported);
                 reports.extend(values_of(&indicator).into_iter().map(|value| (value, indicator.uuid, report)));
             }
             reports.sort_unstable_by(|one, other| one.0.cmp(&other.0));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::detectors::{Victims, stated_kind_in};
+use cresset_policy::history;
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
 use cresset_protocol::codec;
@@ -106,6 +107,7 @@ impl IngestBatch<'_> {
             // The envelope has the value too, so other hubs must fetch it elsewhere.
             reception.destroyed = Some(received.digest());
         }
+        let first_released = history::first_released(&opening.share);
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
         let (standing, outcome, disposition, held) = match decision {
@@ -121,6 +123,11 @@ impl IngestBatch<'_> {
         };
         if standing == ObjectStatus::Admitted {
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
+        }
+        if let Some(time) = first_released
+            && self.ingest.store.catalog.object_records(&share.uuid)?.is_empty()
+        {
+            self.history.entry(origin).or_default().push(time);
         }
         if received.leaf.kind == LeafKind::Private {
             withdrawal::expect_direct(&self.ingest.store, &received.log, received.index)?;

@@ -1,6 +1,6 @@
 //! Takes received envelopes into a batch and records the outcome of each.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use cresset_crypto::envelope::OpenError;
@@ -16,7 +16,7 @@ use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
     ReceivedEnvelope, admit, defer, inbox, take_all,
 };
-use crate::catalog::{lineage, partner_rosters};
+use crate::catalog::{history, lineage, partner_rosters};
 use crate::review::CASES_PER_LOG_MAX;
 use crate::review::not_taken::NotAcceptedReason;
 use crate::{review, sightings};
@@ -32,6 +32,7 @@ impl<'a> IngestBatch<'a> {
             uuids: BTreeSet::new(),
             learnt: false,
             sightings: Vec::new(),
+            history: BTreeMap::new(),
             in_review: None,
         }
     }
@@ -177,6 +178,7 @@ impl<'a> IngestBatch<'a> {
         granting
             .iter()
             .try_for_each(|log| self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND))?;
+        history::count_received(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
         self.ingest.received.fetch_add(objects, Ordering::Relaxed);
         Ok(())
     }

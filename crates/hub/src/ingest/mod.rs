@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
 use cresset_provenance::{ProcessedLeaf, Store};
@@ -186,6 +186,8 @@ pub struct IngestBatch<'a> {
     learnt: bool,
     /// Sightings from the objects in `pending`.
     sightings: Vec<ReportedSighting>,
+    /// When the history in `pending` was first released, by origin.
+    history: BTreeMap<HubId, Vec<UnixSeconds>>,
     /// Objects of each log in the review queue; counted when the first one of this batch is held.
     in_review: Option<BTreeMap<LogId, usize>>,
 }

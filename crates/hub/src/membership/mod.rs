@@ -4,6 +4,7 @@
 
 mod block;
 pub mod first_contact;
+pub(crate) mod history;
 pub mod portions;
 pub mod revocation;
 mod revocation_import;

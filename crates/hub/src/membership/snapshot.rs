@@ -18,6 +18,7 @@ use cresset_protocol::sync::directory::LogDirectory;
 use rustls::pki_types::CertificateDer;
 
 use super::block::{BlockedHubs, HubBlockReason};
+use super::history::{self, HistoryRequest};
 use crate::state::orders::{OperatorDecision, OperatorRestrictions};
 
 /// An immutable view of the membership under one roster version.
@@ -38,6 +39,8 @@ pub struct MembershipSnapshot {
     pub suspensions: Vec<SignedSuspension>,
     /// Hubs that any roster version has named as a partner's importer. Their imports are still shown as imports.
     pub(crate) importers: BTreeSet<HubId>,
+    /// The grants of history that are in force.
+    pub(crate) history: Vec<HistoryRequest>,
     /// While rosters conflict: the hubs that one of them removes.
     pub(crate) taken_out: Option<Vec<HubId>>,
 }
@@ -134,6 +137,7 @@ pub(super) fn read(
     let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
     MembershipSnapshot {
         directory: Arc::new(directory),
+        history: history::requests(&state.chain, &groups),
         groups,
         associates: state.chain.associates(),
         barred: state.barred(now),

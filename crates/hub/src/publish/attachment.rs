@@ -19,6 +19,7 @@ use super::request::PublishQuery;
 use super::response::PublishResponse;
 use super::submit;
 use super::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person, derived, returning};
+use crate::catalog::history;
 use crate::catalog::manifests::ManifestCatalog;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
@@ -88,6 +89,9 @@ impl Publisher {
         let mut holders = BTreeSet::new();
         for record in own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
             holders.extend(self.release_of(record)?.iter().flat_map(given_key));
+            for release in history::releases(&self.store, record)? {
+                holders.extend(self.release_of(&release)?.iter().flat_map(given_key));
+            }
         }
         Ok(holders)
     }

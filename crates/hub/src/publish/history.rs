@@ -13,8 +13,8 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{PublishError, Publisher};
-use crate::catalog::stored_view;
 use crate::catalog::views::in_planned_order;
+use crate::catalog::{history, stored_view};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 
@@ -25,7 +25,7 @@ pub struct PublishedVersion {
     media_type: String,
     /// `None` if it is imported.
     native_digest: Option<[u8; 32]>,
-    /// Its releases whose records are stored, newest first.
+    /// Its releases whose records are stored, newest first, and then its history releases.
     pub releases: Vec<ReleaseRecord>,
 }
 
@@ -42,17 +42,18 @@ impl PublishedVersion {
     /// Loads the newest version and its release decisions.
     pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
         let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
-        let versions = service.store.catalog.object_records(uuid)?.into_iter().filter(own).map(|record| record.object);
-        let mut copies: Vec<ObjectRef> = versions.collect();
-        copies.sort_by_key(|object| Reverse((object.version, object.index)));
-        let newest = copies.first().cloned().ok_or_else(|| {
+        let mut copies = Vec::from_iter(service.store.catalog.object_records(uuid)?.into_iter().filter(own));
+        copies.sort_by_key(|copy| Reverse((copy.object.version, copy.header.is_none(), copy.object.index)));
+        let newest = copies.first().map(|copy| copy.object).ok_or_else(|| {
             ServiceError::not_found("an object of this hub with that UUID")
                 .hint("name the document itself if it is not published yet")
         })?;
         let mut releases = Vec::new();
-        for object in copies.iter().filter(|object| object.version == newest.version) {
-            releases.extend(ReleaseRecord::read(service, object)?);
+        for copy in copies.iter().filter(|copy| copy.object.version == newest.version) {
+            releases.extend(ReleaseRecord::read(service, &copy.object)?);
+            releases.extend(ReleaseRecord::of_history(service, copy)?);
         }
+        releases.sort_by_key(|release| release.table.is_history());
         let view = stored_view::open(&service.catalog, &newest)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
         let incomplete = || ServiceError::integrity("the stored object is incomplete");
@@ -96,6 +97,12 @@ impl ReleaseRecord {
         // The object and its record become visible just before their leaf does.
         let at = entry.map_or_else(|| service.log.now(), |entry| entry.leaf.time);
         Ok(table.map(|table| Self { at, table, overrides }))
+    }
+
+    /// Reads the decisions by which new members got a local copy as history.
+    pub(crate) fn of_history(service: &Publisher, copy: &ObjectRecord) -> Result<Vec<Self>, ServiceError> {
+        let releases = history::releases(&service.store, copy)?;
+        releases.iter().rev().filter_map(|release| Self::read(service, &release.object).transpose()).collect()
     }
 
     /// Positions of the units that a recipient was given.

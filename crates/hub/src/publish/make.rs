@@ -95,6 +95,10 @@ pub(super) fn make(
     planned: &PlannedPublish,
     has_versions: bool,
 ) -> Result<ObjectLeaves, PublishError> {
+    if planned.history.is_some() {
+        // The local copy of the earlier release stays the only one.
+        return leaves_of(service, snapshot, maker, planned, &content_of(service, planned, has_versions)?);
+    }
     let object = &planned.parsed.object;
     let identity =
         ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
@@ -178,7 +182,11 @@ fn leaves_of(
     let parents = parents_of_views(service, planned)?;
     let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
         let payload = whole.cut(&view.payload_filter_in(schema, object))?;
-        let share = share_with(whole.share(object, view.marking.clone()), parents.get(number));
+        let share = whole.share(object, view.marking.clone());
+        let share = match planned.history.as_deref() {
+            Some((history, _)) => history.encode_share(share),
+            None => share_with(share, parents.get(number)),
+        };
         let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
         let content = ViewContent { share, audit: audit.to_bytes(), payload };
         let leaf = match view.carriage {
@@ -281,6 +289,9 @@ fn release_leaf(
     if let Some(foreign) = kept.filter(|_| audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX) {
         cresset_federation::add_kept_share(&mut audit, foreign.view.share());
     }
+    if let Some((history, _)) = planned.history.as_deref() {
+        history.add_to_table(&mut audit)?;
+    }
     let share = ReleaseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,
@@ -292,7 +303,8 @@ fn release_leaf(
         views: u32::try_from(plan.views.len()).unwrap_or(u32::MAX),
         audit_digest: sha256(&[&audit]),
     };
-    Ok(maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?)))
+    let leaf = maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?));
+    Ok(NewLeaf { publish_key: planned.history.as_deref().map(|(_, key)| *key), ..leaf })
 }
 
 /// Builds the complete, verifiable and indexed local copy.

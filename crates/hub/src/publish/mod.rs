@@ -4,6 +4,7 @@ mod affected;
 mod again;
 pub mod approvals;
 mod attachment;
+pub(crate) mod backfill;
 pub(crate) mod derived;
 mod destroy_by;
 mod dispatch;
@@ -54,12 +55,14 @@ use std::sync::Arc;
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_network::NetworkHandle;
 use cresset_policy::detectors::Detectors;
+use cresset_policy::history::HistoryRecord;
 use cresset_policy::{Interventions, MarkingClass, Overrides, ReleasePlan};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendResponse, Store};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -207,6 +210,8 @@ pub struct PlannedPublish {
     /// Set if the object must be rejected because it contains erased or withdrawn content.
     pub(crate) suppressed: Option<SuppressionMatch>,
     pub(crate) derivation: Derivation,
+    /// For a release of history: its record, and the key under which the catalog finds it.
+    pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].

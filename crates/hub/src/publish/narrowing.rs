@@ -12,7 +12,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::Catalog;
-use crate::catalog::ownership::{release_table, was_kept_at_home};
+use crate::catalog::ownership::{release_tables, was_kept_at_home};
 use crate::catalog::views::in_planned_order;
 
 /// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `units` loads
@@ -26,7 +26,9 @@ pub(crate) fn hubs(
     let previous = earlier.last().map(|record| record.object.version);
     let mut hubs = BTreeSet::new();
     for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
-        hubs.extend(of_release(catalog, old, now, &units)?);
+        for before in release_tables(catalog, old)? {
+            hubs.extend(of_release(catalog, old, &before, now, &units)?);
+        }
     }
     Ok(hubs)
 }
@@ -34,11 +36,11 @@ pub(crate) fn hubs(
 fn of_release(
     catalog: &Catalog,
     old: &ObjectRecord,
+    before: &ReleaseAudit,
     now: &ReleaseAudit,
     units: &dyn Fn() -> Result<Option<Units>, StoreError>,
 ) -> Result<BTreeSet<HubId>, StoreError> {
-    let Some(before) = release_table(catalog, old)? else { return Ok(BTreeSet::new()) };
-    let given = classes_by_hub(&before);
+    let given = classes_by_hub(before);
     let given_now = classes_by_hub(now);
     let is_withheld = |hub: &HubId, class: &u32| given_now.get(hub).is_none_or(|classes| !classes.contains(class));
     let classes = (0u32..).take(now.classes.len());

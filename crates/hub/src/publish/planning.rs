@@ -143,6 +143,7 @@ impl<'a> Planner<'a> {
             obstacle: None,
             suppressed: None,
             derivation: Derivation::None,
+            history: None,
             keep_at_home: false,
             earlier: Vec::new(),
         })

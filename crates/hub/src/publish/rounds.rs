@@ -152,6 +152,7 @@ fn prepare<'a>(
         && before.is_none()
         && !releases_nothing
         && planned.foreign.is_none()
+        && planned.history.is_none()
         && adopt_stored_digest(service, &mut planned.parsed.object)?
     {
         before = published_before(service, planned)?;

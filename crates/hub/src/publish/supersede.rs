@@ -18,7 +18,7 @@ use cresset_provenance::own_log::PublishKey;
 
 use super::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::{own_versions, release_table, release_tables};
 use crate::order::PublishParameters;
 
 #[derive(Default)]
@@ -58,6 +58,9 @@ pub(super) fn examine(
     planned: &PlannedPublish,
     order: &PublishParameters,
 ) -> Result<SupersessionPlan, PublishError> {
+    if planned.history.is_some() {
+        return Ok(SupersessionPlan::default());
+    }
     if let Some(foreign) = &planned.foreign {
         // A "superseded" notice is a new version, which only the origin can create.
         let keep = planned.plan.releases_nothing() && !foreign.is_stored;
@@ -145,10 +148,13 @@ fn newest_held(
         if hubs.is_empty() {
             break;
         }
-        let Some(table) = release_table(&service.catalog, record)? else { continue };
-        let Some(class) = table.container_class().and_then(|class| table.classes.get(class as usize)) else { continue };
-        for hub in table.groups_of_recipients().into_values().flatten().filter(|hub| hubs.remove(hub)) {
-            held.entry(record.object.version).or_insert_with(|| (class.clone(), BTreeSet::new())).1.insert(hub);
+        for table in release_tables(&service.catalog, record)? {
+            let Some(class) = table.container_class().and_then(|class| table.classes.get(class as usize)) else {
+                continue;
+            };
+            for hub in table.groups_of_recipients().into_values().flatten().filter(|hub| hubs.remove(hub)) {
+                held.entry(record.object.version).or_insert_with(|| (class.clone(), BTreeSet::new())).1.insert(hub);
+            }
         }
     }
     Ok(held)

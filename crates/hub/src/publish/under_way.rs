@@ -29,6 +29,16 @@ impl ObjectLocks {
         ObjectLockGuard { under_way: self, objects }
     }
 
+    /// Waits for the publishes that are under way now, but not for later ones.
+    pub(crate) fn wait_for_current(&self) {
+        let mut taken = self.objects.lock();
+        let mut awaited = taken.clone();
+        while !awaited.is_empty() {
+            self.ended.wait(&mut taken);
+            awaited.retain(|object| taken.contains(object));
+        }
+    }
+
     /// Whether [`Self::enter`] would wait for this object.
     pub fn is_locked(&self, object: &ObjectUuid) -> bool {
         self.objects.lock().contains(object)

@@ -146,6 +146,11 @@ impl TestConsortium {
         RosterFile { rosters: vec![sign(&self.officer, &self.founding, body)] }.to_bytes()
     }
 
+    /// Like [`Self::signed_roster`], for a body that is encoded with its extensions.
+    pub fn signed_encoded_roster(&self, version: RosterVersion, body: Vec<u8>) -> Vec<u8> {
+        RosterFile { rosters: vec![sign_bytes(&self.officer, &self.founding, version, body)] }.to_bytes()
+    }
+
     /// Like [`Self::signed_roster`], with these partners.
     pub fn signed_roster_with_partners(&self, body: &RosterBody, partners: &Partners) -> Vec<u8> {
         let bytes = partners.append_to(&codec::encode(body)).unwrap();

@@ -29,6 +29,7 @@ use crate::benign::BenignValueService;
 use crate::catalog::{Catalog, unreadable};
 use crate::cleanup;
 use crate::config::HubConfig;
+use crate::history::HistoryService;
 use crate::imports::ImportService;
 use crate::ingest::{self, IngestService};
 use crate::lifecycle::{
@@ -127,6 +128,8 @@ pub struct HubServices {
     pub sightings: Arc<SightingService>,
     /// This country's declared sites.
     pub sites: Arc<SiteDeclarationService>,
+    /// History for new members.
+    pub history: Arc<HistoryService>,
     /// Receiving.
     pub ingest: Arc<IngestService>,
     /// Replication.
@@ -235,6 +238,7 @@ impl HubServices {
         tasks.restarting("contacts", on(sync, contacts::run));
         tasks.restarting("own envelopes", on(lifecycle, own_envelopes::run));
         tasks.restarting("republishing", on(lifecycle, republish::run));
+        tasks.restarting("history", on(&services.history, HistoryService::run));
         tasks.restarting("repair", on(lifecycle, repair::run));
         tasks.restarting("key renewal", on(lifecycle, renewal::run));
         let renew_certificate = move |service| renewal::issuing_service::run(service, desk.clone());
@@ -375,6 +379,7 @@ impl HubServices {
         let (status, replication) = watch::channel(ReplicationStatus::default());
         let services = Self {
             accounts_folder: backend.national(config),
+            history: Arc::new(HistoryService::new(publisher.clone(), lifecycle.clone())),
             backend,
             store: log.store.clone(),
             log,

@@ -150,10 +150,14 @@ impl DataSubjectService {
         let is_imported = found.own && publisher.catalog.is_imported(&uuid)?;
         for hit in own() {
             let hubs = match ReleaseRecord::read(publisher, &hit.record.object)?.filter(|_| !is_imported) {
-                Some(release) => {
-                    let recipients = release.table.recipients.iter().enumerate();
-                    let given = recipients.filter(|(number, _)| !release.given(*number).is_disjoint(&hit.units));
-                    given.map(|(_, recipient)| recipient.hub).collect()
+                Some(first) => {
+                    let mut hubs = BTreeSet::new();
+                    for release in ReleaseRecord::of_history(publisher, &hit.record)?.into_iter().chain([first]) {
+                        let recipients = release.table.recipients.iter().enumerate();
+                        let given = recipients.filter(|(number, _)| !release.given(*number).is_disjoint(&hit.units));
+                        hubs.extend(given.map(|(_, recipient)| recipient.hub));
+                    }
+                    hubs
                 }
                 // Without the record of who got which unit, name too many rather than too few.
                 None => self.withdrawals.recipients(&uuid)?,

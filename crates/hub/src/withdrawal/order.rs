@@ -109,6 +109,8 @@ impl Withdrawals {
             return Err(self.not_withdrawable(&order.uuid)?);
         }
         hold::withhold(&self.publisher, |(uuid, version)| *uuid == order.uuid && *version <= last)?;
+        // A history release of the object either ends before its views are read, or finds it withdrawn.
+        let _object = self.publisher.under_way.enter([order.uuid].into());
         // Reload, because a held publish may just have been released.
         let records = covered()?;
         if self.publisher.catalog.is_imported(&order.uuid)? {
@@ -121,6 +123,18 @@ impl Withdrawals {
         let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
         let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
         Ok(LocalWithdrawalOutcome { versions, hubs, may_lack_hubs, is_repeated: signed.is_none(), is_signed })
+    }
+
+    /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
+    pub(crate) fn withdraw_late_history(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
+        let Some(recall) = self.recall(&copy.object.uuid)? else { return Ok(()) };
+        let mut views = self.publisher.catalog.history_views(copy)?;
+        views.retain(|view| !recall.lists(&view.leaf));
+        if !views.is_empty() {
+            let order = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
+            self.withdraw_views(&order, &views, &[])?;
+        }
+        Ok(())
     }
 
     /// Records whether these imported copies may be imported again after the withdrawal. A permanent withdrawal stays permanent.

@@ -80,6 +80,10 @@ impl WithdrawalRecord {
         self.views.get(&leaf.leaf).is_some_and(|(_, first)| !is_stronger_class(class, first.0))
     }
 
+    pub(super) fn lists(&self, leaf: &LeafRef) -> bool {
+        self.views.contains_key(&leaf.leaf)
+    }
+
     /// The number of withdrawn versions.
     pub fn versions(&self) -> usize {
         self.views.values().map(|(view, _)| view.version).collect::<BTreeSet<_>>().len()

@@ -22,12 +22,12 @@ use crate::startup::fixture::TestHub;
 
 const GRACE_S: u64 = 72 * 3_600;
 
-fn id(number: u8) -> ObjectUuid {
+pub(crate) fn id(number: u8) -> ObjectUuid {
     ObjectUuid::parse_hyphenated(&format!("7d0c1b52-3f0e-4b8b-9d5e-{number:012}")).unwrap()
 }
 
 /// An event with a label, and a second attribute with its own.
-fn event(number: u8, version: u64, label: &str, second: &str) -> Vec<u8> {
+pub(crate) fn event(number: u8, version: u64, label: &str, second: &str) -> Vec<u8> {
     let attribute = |n: u8, label: &str| {
         json!({ "uuid": format!("7d0c1b52-3f0e-4b8b-9d5{n}-{number:012}"), "type": "domain", "category": "Network activity",
             "to_ids": true, "value": format!("host-{n}.evil-{number}.example"), "Tag": [{ "name": label }] })
@@ -50,7 +50,7 @@ async fn green(hub: &TestHub, number: u8, version: u64) -> String {
     publish(hub, event(number, version, "tlp:green", "tlp:green"), None).await
 }
 
-fn withdraw(hub: &HubServices, number: u8, class: Class) -> super::LocalWithdrawalOutcome {
+pub(crate) fn withdraw(hub: &HubServices, number: u8, class: Class) -> super::LocalWithdrawalOutcome {
     let order =
         LocalWithdrawalRequest { uuid: id(number), class, reason: "a mistake".to_owned(), by: "a test".to_owned() };
     tokio::task::block_in_place(|| hub.withdrawals.withdraw(&order)).unwrap()

@@ -3,7 +3,8 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_control::contacts::types::ContactEntry;
-use cresset_ui::text::{counted, country};
+use cresset_hub::history::{HistoryProgress, OutgoingHistory};
+use cresset_ui::text::{counted, country, sentence};
 use cresset_ui::{CountryShade, EuropeMap, Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
@@ -16,9 +17,17 @@ struct ConsortiumPage {
     lead: String,
     map: EuropeMap,
     members: Vec<MemberHubRow>,
+    history: HistoryProgress,
 }
 
 pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
+    // The counts include objects that a viewer may not read.
+    let history = if viewer.may_act() {
+        let service = operations.history.clone();
+        viewer.blocking(move || Ok(service.progress()?)).await?
+    } else {
+        HistoryProgress::default()
+    };
     let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
     // A country with several hubs gets the colour of the worst status.
     members.sort_by_key(|member| member.verdict);
@@ -41,7 +50,7 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageR
     let others = counted(members.len().saturating_sub(1), "other hub");
     let lead =
         format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
-    render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members })
+    render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members, history })
 }
 
 impl MemberHubRow {
@@ -51,6 +60,10 @@ impl MemberHubRow {
 }
 
 impl ConsortiumPage {
+    fn history_state(&self, history: &OutgoingHistory) -> String {
+        sentence(history.state.name().replace('-', " "))
+    }
+
     fn addresses(&self, contact: &ContactEntry) -> String {
         [contact.phones.as_slice(), &contact.emails].concat().join(" · ")
     }

@@ -26,6 +26,7 @@ use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
+use cresset_hub::history::HistoryService;
 use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
@@ -58,6 +59,7 @@ pub struct OperatorServices {
     pub(crate) policies: Arc<PolicyReader>,
     pub(crate) logs: Arc<LogReader>,
     pub(crate) sites: DeclaredSites,
+    pub(crate) history: Arc<HistoryService>,
 }
 
 /// Extracts the services in a page handler.
@@ -97,6 +99,7 @@ impl OperatorServices {
             }),
             queue: queues,
             sites: control.sites.clone(),
+            history: control.status.history.clone(),
             withdrawals: Arc::new(WithdrawalRegister {
                 accounts: context.accounts.clone(),
                 hub: services.log.me,

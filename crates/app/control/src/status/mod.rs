@@ -23,6 +23,7 @@ use cresset_api::orders;
 use cresset_cli::deadlines::Deadline;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
+use cresset_hub::history::HistoryService;
 use cresset_hub::ingest::IngestService;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::renewal::certificate;
@@ -65,6 +66,7 @@ pub struct StatusService {
     pub lease: Option<Lease>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<PolicyService>,
+    pub history: Arc<HistoryService>,
     pub(super) review: Arc<ReviewQueue>,
     pub(super) publisher: Arc<Publisher>,
     pub(super) ingest: Arc<IngestService>,
@@ -187,6 +189,7 @@ impl StatusService {
         Ok(StatusResponse {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
+            history: self.history.progress()?.recent(now),
             consortium_id: self.log.consortium.to_string(),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,

@@ -7,6 +7,7 @@ use cresset_hub::text::{span, time};
 use super::checks;
 use super::types::{CappedCount, PeersResponse, PqKeyStorage, StatusResponse, WireVersions};
 use crate::disk::types::DiskState;
+use crate::history;
 
 /// Renders the output of `cresset peers`.
 pub fn peers(answer: &PeersResponse) -> String {
@@ -81,6 +82,9 @@ pub fn status(answer: &StatusResponse) -> String {
     if !answer.not_taken.is_empty() {
         let reasons: Vec<String> = answer.not_taken.iter().map(|(code, count)| format!("{count} {code}")).collect();
         table.row(["not taken", &format!("{} since the start", reasons.join(", "))]);
+    }
+    for line in &history::text::lines(&answer.history) {
+        table.row(["history", line]);
     }
     for one in &answer.targets {
         table.row([&format!("{} {}", one.kind, one.name), &target(one)]);

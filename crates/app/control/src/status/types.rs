@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_cli::deadlines::Deadline;
 use cresset_gateway::TargetStatus;
+use cresset_hub::history::HistoryProgress;
 use cresset_hub::log::status::SigningStatus;
 use cresset_hub::publish::queued::QueuedRecipient;
 use cresset_hub::sync::evidence::MirroredLogStatus;
@@ -112,6 +113,9 @@ pub struct StatusResponse {
     /// Objects of other hubs that this version cannot read; they wait for an upgrade.
     #[serde(default)]
     pub deferred: u64,
+    /// History for new members that is unfinished, or arrived within the last day.
+    #[serde(default)]
+    pub history: HistoryProgress,
     /// Origin line (name) of this hub's log.
     pub origin: String,
     /// Leaves in the own log.

@@ -60,7 +60,7 @@ impl ProfileEvidence {
                     self.sighting_target = Some((handle.object.uuid, indicator.uuid));
                 }
                 if indicator.to_detect {
-                    let report = IndicatorReport::of(&indicator, handle.stored);
+                    let report = IndicatorReport::of(&indicator, reader.reported_at(handle)?);
                     let hub = Some(handle.origin).filter(|_| !shown.grant().is_anonymous());
                     self.reports.push((hub, report.with(sighted.get(&indicator.uuid).copied().unwrap_or_default())));
                     self.newest

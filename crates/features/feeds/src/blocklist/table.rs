@@ -11,7 +11,7 @@ use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::{BlockListForm, BlockListValue, listed_tlp, values};
 use cresset_interop::indicator::indicators;
 use cresset_interop::observable::Observable;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
@@ -57,13 +57,18 @@ impl BlockValueRow {
 
 impl BlockValueTable {
     pub(super) fn new(authorised: &AuthorisedView, formats: &Formats, guard: &Guard) -> Self {
+        Self::reported_at(authorised.handle().stored, authorised, formats, guard)
+    }
+
+    /// A table whose indicators age from the given time.
+    fn reported_at(time: UnixSeconds, authorised: &AuthorisedView, formats: &Formats, guard: &Guard) -> Self {
         let view = authorised.view();
         let handle = authorised.handle();
         let mut rows = Vec::new();
         let mut texts = String::new();
         for indicator in indicators(formats.schema(&view.share().media_type), view).filter(|it| it.to_detect) {
             let tlp = listed_tlp(&indicator);
-            let report = IndicatorReport::of(&indicator, handle.stored);
+            let report = IndicatorReport::of(&indicator, time);
             let has_benign = guard.check_indicator(&indicator).is_some();
             for BlockListValue { text, pattern, form } in values(&indicator) {
                 // A malicious domain often resolves to a benign shared address. List the domain without the address.
@@ -136,7 +141,7 @@ impl ValueTableRegistry {
             return Ok(Some(table));
         }
         let Some(authorised) = reader.open(handle)? else { return Ok(None) };
-        let table = Arc::new(BlockValueTable::new(&authorised, formats, guard));
+        let table = Arc::new(BlockValueTable::reported_at(reader.reported_at(handle)?, &authorised, formats, guard));
         if known.len() == known.capacity() {
             known.retain(|_, table| table.strong_count() > 0);
             let live = known.len();

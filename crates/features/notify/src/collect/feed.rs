@@ -39,7 +39,7 @@ impl<'a> FeedPage<'a> {
         let mut feed = access.feed(position.unwrap_or(channel.opened_at), PAGE);
         let page = feed.next_page()?;
         let next = (position != Some(page.next)).then(|| access.encode_cursor(page.next)).transpose()?;
-        Ok(Self { channel, name, next, feed, more: page.more, stored: page.into_stored().map(|(_, it)| it).collect() })
+        Ok(Self { channel, name, next, feed, more: page.more, stored: news(channel, page)? })
     }
 
     /// Goes on to the next page, if there is one. [`Self::commit`] then moves past both.
@@ -47,7 +47,7 @@ impl<'a> FeedPage<'a> {
         let Some(page) = self.feed.next().transpose()? else { return Ok(false) };
         self.next = Some(self.channel.sources.access.encode_cursor(page.next)?);
         self.more = page.more;
-        self.stored = page.into_stored().map(|(_, handle)| handle).collect();
+        self.stored = news(self.channel, page)?;
         Ok(true)
     }
 
@@ -61,6 +61,17 @@ impl<'a> FeedPage<'a> {
         }
         Ok(self.more)
     }
+}
+
+/// The stored versions of a page, without the history that this hub gets as a new member.
+fn news(channel: &Channel, page: ChangePage) -> Result<Vec<ObjectHandle>, ServiceError> {
+    let mut handles = Vec::new();
+    for (_, handle) in page.into_stored() {
+        if channel.sources.access.first_released(&handle)?.is_none() {
+            handles.push(handle);
+        }
+    }
+    Ok(handles)
 }
 
 /// Deletes an unsubscribed topic's state, so that resubscribing does not report the events in between.

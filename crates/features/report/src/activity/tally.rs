@@ -176,7 +176,7 @@ impl ActivityTally {
     }
 }
 
-/// Returns an object's newest version if visible (even if withdrawn), and when its first visible version was stored.
+/// Returns an object's newest version if visible (even if withdrawn), and when its first visible version was reported.
 fn visible(
     reader: &Reader<'_>,
     uuid: &ObjectUuid,
@@ -184,10 +184,10 @@ fn visible(
     let mut versions = reader.versions(uuid)?;
     let Some(newest) = versions.pop() else { return Ok(None) };
     let Some(grant) = reader.superseded_grant(&newest)? else { return Ok(None) };
-    let mut time = newest.stored;
+    let mut time = reader.reported_at(&newest)?;
     for earlier in versions.iter().take(VERSIONS_MAX) {
         if reader.superseded_grant(earlier)?.is_some() {
-            time = earlier.stored;
+            time = reader.reported_at(earlier)?;
             break;
         }
     }

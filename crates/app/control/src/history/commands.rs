@@ -1,0 +1,47 @@
+//! `cresset history`.
+
+use clap::{Args, Subcommand};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, Output};
+use cresset_hub::history::HistoryProgress;
+
+use super::text;
+use super::types::{HistoryApprovalRequest, HistoryRetryRequest};
+
+#[derive(Debug, Args)]
+pub struct HistoryArguments {
+    #[command(subcommand)]
+    command: Option<HistoryCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+enum HistoryCommand {
+    /// Release this hub's earlier TLP:AMBER objects of a sharing group to the group's new members.
+    Approve {
+        /// The sharing group.
+        group: String,
+        /// Reason; recorded at this hub with your user id.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+    /// Decide again on the objects that were withheld, for example after a change of policy.
+    Retry {
+        /// Reason; recorded at this hub with your user id.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+}
+
+pub fn run(client: &ControlClient, arguments: &HistoryArguments, output: Output) -> CommandResult {
+    let (progress, result): (HistoryProgress, &str) = match &arguments.command {
+        None => return output.finish(&client.get("/v1/history")?, text::progress),
+        Some(HistoryCommand::Approve { group, reason }) => {
+            let request = HistoryApprovalRequest { group: group.clone(), reason: reason.clone() };
+            (client.post("/v1/history/approve", &request)?, "Approved")
+        }
+        Some(HistoryCommand::Retry { reason }) => {
+            (client.post("/v1/history/retry", &HistoryRetryRequest { reason: reason.clone() })?, "Started")
+        }
+    };
+    output.finish(&progress, |_| format!("{result}. `cresset history` shows the progress.\n"))
+}

@@ -1,0 +1,65 @@
+//! Finds the history releases of local versions, and counts the history that other hubs sent.
+//!
+//! A history release stores no second local copy, so this hub's readers and connectors see no change. Its RELEASE leaf is found
+//! by an idempotency key, which the log writer stores atomically with the leaf.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+/// Key prefix for the [`ReceivedHistory`] of each origin.
+const RECEIVED: &str = "history/received/";
+
+/// The idempotency key of a local copy's history release with this number, counted from 0.
+pub(crate) fn release_key(copy: &ObjectRef, number: usize) -> PublishKey {
+    PublishKey(domain::NATIVE.digest(&[b"history", &codec::encode(&(copy, number as u64))]))
+}
+
+/// A local copy's record once for each of its history releases, pointing at that RELEASE leaf. No content is stored there.
+pub(crate) fn releases(store: &Store, copy: &ObjectRecord) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut releases = Vec::new();
+    while let Some((log, index)) = store.published_leaf(&release_key(&copy.object, releases.len()))? {
+        releases.push(ObjectRecord { object: ObjectRef { log, index, ..copy.object }, header: None, ..copy.clone() });
+    }
+    Ok(releases)
+}
+
+/// The history that one origin has sent to this hub.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct ReceivedHistory {
+    #[n(0)]
+    pub(crate) objects: u64,
+    /// When the oldest object was first released.
+    #[n(1)]
+    pub(crate) oldest: UnixSeconds,
+    #[n(2)]
+    pub(crate) last_arrival: UnixSeconds,
+}
+
+pub(crate) fn received(store: &Store, origin: &HubId) -> Result<Option<ReceivedHistory>, StoreError> {
+    Ok(store.cursors.cursor(&format!("{RECEIVED}{origin}"))?.and_then(|row| minicbor::decode(&row).ok()))
+}
+
+/// Counts objects that have arrived as history. `arrivals` has the times of their first release, by origin.
+pub(crate) fn count_received(
+    store: &Store,
+    arrivals: BTreeMap<HubId, Vec<UnixSeconds>>,
+    now: UnixSeconds,
+) -> Result<(), StoreError> {
+    for (origin, times) in arrivals {
+        let before = received(store, &origin)?;
+        let total = ReceivedHistory {
+            objects: before.map_or(0, |before| before.objects) + times.len() as u64,
+            oldest: times.into_iter().fold(before.map_or(now, |before| before.oldest), UnixSeconds::min),
+            last_arrival: now,
+        };
+        store.cursors.set_cursor(&format!("{RECEIVED}{origin}"), &codec::encode(&total))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! The progress of history, as operators see it at both ends.
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+use super::job::HistoryJob;
+use crate::catalog::history;
+use crate::log::LocalLog;
+
+/// How long after its last arrival received history counts as recent.
+const RECENT_SECONDS: u64 = 86_400;
+
+crate::states! {
+    /// How far the history for one hub is.
+    HistoryState {
+        /// Objects are being released.
+        Sending = "sending",
+        /// This hub cannot release, or the recipient is suspended or blocked.
+        Waiting = "waiting",
+        /// Only the group's TLP:AMBER is left.
+        NeedsApproval = "needs-approval",
+        /// Every object has been decided on.
+        Done = "done",
+    }
+}
+
+/// The history that this hub gives and receives. Times are POSIX seconds.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct HistoryProgress {
+    /// One entry for each grant and recipient.
+    pub outgoing: Vec<OutgoingHistory>,
+    /// One entry for each origin.
+    pub incoming: Vec<IncomingHistory>,
+    /// Whether this hub has yet to examine some of its objects.
+    pub running: bool,
+    /// Why it cannot continue at the moment.
+    pub obstacle: Option<String>,
+}
+
+/// The history for one hub under one grant.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OutgoingHistory {
+    /// The recipient's country.
+    pub to: String,
+    /// The recipient's domain.
+    pub domain: String,
+    /// The name of the sharing group; absent for what went to the whole consortium.
+    pub group: Option<String>,
+    /// The date of the grant.
+    pub since: u64,
+    /// How far it is.
+    pub state: HistoryState,
+    /// Objects that were released to the hub, in whole or in part.
+    pub sent: u64,
+    /// Objects that the grant covers, but that were not released.
+    pub withheld: u64,
+    /// Objects with TLP:AMBER that needs an operator's approval.
+    pub awaiting_approval: u64,
+    /// The time back to which objects have been examined.
+    pub reached: Option<u64>,
+}
+
+/// The history from one hub.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct IncomingHistory {
+    /// The origin's country.
+    pub from: String,
+    /// The origin's domain.
+    pub domain: String,
+    /// Objects that were stored.
+    pub received: u64,
+    /// When the oldest of them was first released.
+    pub oldest: Option<u64>,
+    /// When the last one arrived.
+    pub last_arrival: Option<u64>,
+}
+
+impl HistoryProgress {
+    pub(super) fn read(log: &LocalLog, obstacle: Option<String>) -> Result<Self, StoreError> {
+        let snapshot = log.membership.snapshot();
+        let mut others = Vec::from_iter(snapshot.roster.hubs().iter().filter(|hub| hub.id != log.me));
+        others.sort_by_key(|hub| hub.country);
+        let mut progress = Self { obstacle, ..Self::default() };
+        for request in &snapshot.history {
+            let HistoryJob { hubs, since, pass, .. } = HistoryJob::load(&log.store, request)?;
+            progress.running |= !pass.is_finished;
+            for hub in others.iter().filter(|hub| hubs.contains(&hub.id)) {
+                // A group's grant lists its old members too.
+                if request.group.is_some() && !pass.counts.contains_key(&hub.id) {
+                    continue;
+                }
+                let counts = pass.counts.get(&hub.id).copied().unwrap_or_default();
+                let state = match pass.is_finished {
+                    _ if pass.skipped.contains(&hub.id) => HistoryState::Waiting,
+                    false if progress.obstacle.is_some() => HistoryState::Waiting,
+                    false => HistoryState::Sending,
+                    true if counts.awaiting_approval > 0 => HistoryState::NeedsApproval,
+                    true => HistoryState::Done,
+                };
+                progress.outgoing.push(OutgoingHistory {
+                    to: hub.country.to_string(),
+                    domain: hub.domain.clone(),
+                    group: request.group.and_then(|id| snapshot.groups.get(&id)).map(|group| group.name.clone()),
+                    since: since.0,
+                    state,
+                    sent: counts.sent,
+                    withheld: counts.withheld,
+                    awaiting_approval: counts.awaiting_approval,
+                    reached: pass.reached.map(|time| time.0),
+                });
+            }
+        }
+        let own_grants = Vec::from_iter(snapshot.history.iter().filter(|request| request.hubs.contains(&log.me)));
+        let is_late_member = own_grants.iter().any(|request| request.group.is_none());
+        for hub in others.iter().filter(|_| !own_grants.is_empty()) {
+            let received = history::received(&log.store, &hub.id)?;
+            if received.is_some() || (is_late_member && hub.status.in_standing()) {
+                progress.incoming.push(IncomingHistory {
+                    from: hub.country.to_string(),
+                    domain: hub.domain.clone(),
+                    received: received.map_or(0, |received| received.objects),
+                    oldest: received.map(|received| received.oldest.0),
+                    last_arrival: received.map(|received| received.last_arrival.0),
+                });
+            }
+        }
+        Ok(progress)
+    }
+
+    /// Keeps only what is unfinished, or arrived within the last day.
+    pub fn recent(mut self, now: UnixSeconds) -> Self {
+        self.outgoing.retain(|outgoing| outgoing.state != HistoryState::Done);
+        self.incoming.retain(|it| it.last_arrival.is_some_and(|time| now.0.saturating_sub(time) < RECENT_SECONDS));
+        self
+    }
+}

@@ -1,0 +1,144 @@
+//! Finds out from the log which hubs a local version is due to as history.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::FormatCategory;
+use cresset_interop::alert::ALERT_MEDIA_TYPE;
+use cresset_policy::history::{HistoryRecord, HistoryScope};
+use cresset_policy::release::Approver;
+use cresset_policy::{MarkingClass, ReleaseAudit};
+use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::slot::LeafRef;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+
+use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::{Catalog, history, recovered};
+use crate::publish::backfill::HistoryCandidate;
+
+/// Selects the versions that one grant covers.
+pub(super) struct Selector<'a> {
+    pub(super) catalog: &'a Catalog,
+    pub(super) scope: HistoryScope,
+    pub(super) since: UnixSeconds,
+    pub(super) hubs: &'a BTreeSet<HubId>,
+}
+
+/// A version that was released before some of the grant's hubs joined.
+pub(super) struct Selection {
+    /// Its hubs are those that lack an eligible unit.
+    pub(super) candidate: HistoryCandidate,
+    /// The size of the stored copy.
+    pub(super) bytes: u64,
+    /// The hubs that already got some of it as history.
+    pub(super) sent: BTreeSet<HubId>,
+    /// The hubs that would get more of it after an approval.
+    pub(super) awaiting_approval: BTreeSet<HubId>,
+}
+
+impl Selector<'_> {
+    /// Examines a local copy. Of several releases of a version, only the newest that the grant covers is selected.
+    pub(super) fn select(&self, copy: ObjectRecord) -> Result<Option<Selection>, StoreError> {
+        let catalog = self.catalog;
+        // An old alert would call people to an incident that is over.
+        if catalog.formats.category(&copy.format) != FormatCategory::Content || copy.format == ALERT_MEDIA_TYPE {
+            return Ok(None);
+        }
+        let mut copies = own_versions(catalog, &copy.object.uuid)?;
+        copies.retain(|other| other.object.version >= copy.object.version);
+        let is_current =
+            |it: &ObjectRecord| it.object.version == copy.object.version && it.standing == ObjectStatus::Own;
+        if !copies.iter().all(is_current) || catalog.is_imported(&copy.object.uuid)? {
+            return Ok(None);
+        }
+        let mut tables = Vec::new();
+        let mut newest = None;
+        for other in &copies {
+            let moved = if other.header.is_some() { recovered::at_release(&catalog.store, other)? } else { None };
+            let release = moved.as_ref().unwrap_or(other);
+            if let Some(table) = release_table(catalog, release)? {
+                if self.covers(&table) {
+                    newest = (other.object == copy.object).then(|| (release.object, table.clone()));
+                }
+                tables.push(table);
+            }
+            for later in history::releases(&catalog.store, other)? {
+                tables.extend(release_table(catalog, &later)?);
+            }
+        }
+        let Some((release, earlier)) = newest else { return Ok(None) };
+        let parent = self.first_view(&release, &earlier)?.filter(|(_, leaf)| leaf.time >= self.since);
+        let Some((index, leaf)) = parent else { return Ok(None) };
+        let parent = LeafRef { log: release.log, index, leaf: leaf.hash() };
+        let record = HistoryRecord { scope: self.scope, parent, first_released: leaf.time };
+
+        let newcomers = self.newcomers(&earlier);
+        let lacking = |classes: &BTreeSet<u32>| -> BTreeSet<HubId> {
+            let wanted = markings(&earlier, classes);
+            newcomers.iter().copied().filter(|hub| !wanted.is_subset(&given(tables.iter(), hub))).collect()
+        };
+        let eligible = self.scope.eligible_classes(&earlier);
+        let hubs = lacking(&eligible);
+        let awaiting_approval = lacking(&(&self.if_approved().eligible_classes(&earlier) - &eligible));
+        let got_history = |hub: &HubId| !given(tables.iter().filter(|table| table.is_history()), hub).is_empty();
+        let sent = newcomers.iter().copied().filter(got_history).collect();
+        // An unreadable copy is dealt with when it is opened.
+        let bytes = catalog.store.objects.read_payload(&copy.object).ok().flatten().map_or(0, |payload| payload.len());
+        Ok(Some(Selection {
+            candidate: HistoryCandidate { copy, earlier, record, hubs },
+            bytes,
+            sent,
+            awaiting_approval,
+        }))
+    }
+
+    fn covers(&self, table: &ReleaseAudit) -> bool {
+        !table.is_history()
+            && !self.newcomers(table).is_empty()
+            && !self.if_approved().eligible_classes(table).is_empty()
+    }
+
+    /// The scope that an approval would give. It serves only to count what is waiting.
+    fn if_approved(&self) -> HistoryScope {
+        HistoryScope { approver: Some(Approver { user: 0, at: self.since }), ..self.scope }
+    }
+
+    /// The grant's hubs that were not in the consortium, or in the group, at the time of a release.
+    fn newcomers(&self, table: &ReleaseAudit) -> BTreeSet<HubId> {
+        let mut hubs = self.hubs.clone();
+        hubs.remove(&self.catalog.me);
+        for recipient in &table.recipients {
+            if recipient.named || self.scope.group.is_none_or(|group| recipient.groups.contains(&group)) {
+                hubs.remove(&recipient.hub);
+            }
+        }
+        hubs
+    }
+
+    /// The first PUBLISH leaf of a release. `None` if all its views were delivered directly, because those must stay hidden.
+    fn first_view(&self, release: &ObjectRef, table: &ReleaseAudit) -> Result<Option<(LeafIndex, Leaf)>, StoreError> {
+        let views = table.groups_of_recipients().len();
+        let first = release.index.0 + 1;
+        // A key grant may precede each view.
+        let entries = self.catalog.store.logs.entries(&release.log, first..first + 2 * views as u64)?;
+        let leaves = (first..).map(LeafIndex).zip(entries.into_iter().map(|entry| entry.leaf));
+        let mut leaves = leaves.filter(|(_, leaf)| leaf.kind != LeafKind::KeyGrant).take(views);
+        Ok(leaves.find(|(_, leaf)| leaf.kind == LeafKind::Publish))
+    }
+}
+
+fn markings<'t>(table: &'t ReleaseAudit, classes: &BTreeSet<u32>) -> BTreeSet<&'t MarkingClass> {
+    classes.iter().filter_map(|class| table.classes.get(*class as usize)).collect()
+}
+
+/// The markings of the units that these releases gave to a hub.
+fn given<'t>(tables: impl Iterator<Item = &'t ReleaseAudit>, hub: &HubId) -> BTreeSet<&'t MarkingClass> {
+    let mut all = BTreeSet::new();
+    for table in tables {
+        if let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {
+            all.extend(markings(table, &table.released_classes(recipient)));
+        }
+    }
+    all
+}

@@ -1,0 +1,248 @@
+//! Works through the history jobs, one page of the change feed at a time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_policy::history::HistoryScope;
+use cresset_policy::release::Approver;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::{AppendResponse, StoreError};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::job::{HistoryJob, Pass};
+use super::progress::HistoryProgress;
+use super::selection::{Selection, Selector};
+use crate::catalog::ChangeKind;
+use crate::error::ServiceError;
+use crate::lifecycle::{LifecycleService, own_envelopes};
+use crate::membership::MembershipSnapshot;
+use crate::membership::history::HistoryRequest;
+use crate::order::PublishParameters;
+use crate::parallel;
+use crate::publish::backfill::plan_history;
+use crate::publish::{self, ExecutionOutcome, Publisher};
+
+/// Changes per page. Its leaves take a small part of the log writer's queue, so that live publishes still fit.
+const PAGE_CHANGES: usize = 1_024;
+/// Stored bytes that are opened together. A larger object is opened alone.
+const BATCH_BYTES: u64 = 4 << 20;
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Releases history to new members, and reports its progress. Its methods block.
+pub struct HistoryService {
+    publisher: Arc<Publisher>,
+    lifecycle: Arc<LifecycleService>,
+    /// Held from loading a job until it is saved.
+    jobs: Mutex<()>,
+    /// Why the last attempt failed.
+    obstacle: Mutex<Option<String>>,
+    wake: Notify,
+}
+
+impl HistoryService {
+    pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
+        Self { publisher, lifecycle, jobs: Mutex::default(), obstacle: Mutex::default(), wake: Notify::new() }
+    }
+
+    /// What this hub has given and received.
+    pub fn progress(&self) -> Result<HistoryProgress, StoreError> {
+        let obstacle = self.obstacle.lock().clone();
+        HistoryProgress::read(&self.publisher.log, obstacle)
+    }
+
+    /// Approves the release of a group's earlier TLP:AMBER objects, to its present members and from its present date.
+    pub fn approve(&self, name: &str, user: u32) -> Result<(), ServiceError> {
+        let store = &self.publisher.store;
+        let snapshot = self.publisher.membership.snapshot();
+        let group = snapshot.groups.values().find(|group| group.name == name || group.id.to_string() == name);
+        let group = group.ok_or_else(|| {
+            ServiceError::usage(format!("this hub is in no sharing group `{name}`"))
+                .hint("`cresset status` lists its groups")
+        })?;
+        let request = snapshot.history.iter().find(|request| request.group == Some(group.id)).ok_or_else(|| {
+            ServiceError::usage(format!("no roster grants the history of `{name}`"))
+                .hint("the officers grant it with `cresset-pki roster next --history-from NAME=DATE`")
+        })?;
+        let _jobs = self.jobs.lock();
+        let job = HistoryJob::load(store, request)?;
+        if job.approver.is_none() {
+            let approver = Some(Approver { user, at: self.publisher.log.now() });
+            HistoryJob { approver, pass: Pass::default(), ..job }.save(store, request)?;
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Decides again on everything that was withheld.
+    pub fn retry(&self) -> Result<(), ServiceError> {
+        let store = &self.publisher.store;
+        let _jobs = self.jobs.lock();
+        for request in &self.publisher.membership.snapshot().history {
+            HistoryJob { pass: Pass::default(), ..HistoryJob::load(store, request)? }.save(store, request)?;
+        }
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut changes = self.publisher.membership.changes();
+        loop {
+            self.publisher.log.urgency.stand_aside().await;
+            let outcome = tokio::task::block_in_place(|| self.advance());
+            self.note_obstacle(outcome.as_ref().err().map(|error| error.message.clone()));
+            match outcome {
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => tokio::select! {
+                    _ = changes.changed() => {}
+                    () = self.wake.notified() => {}
+                },
+                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    fn note_obstacle(&self, obstacle: Option<String>) {
+        let mut known = self.obstacle.lock();
+        if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != *known) {
+            tracing::info!(%reason, "history for new members is waiting");
+        }
+        *known = obstacle;
+    }
+
+    /// Does one page of each unfinished job, and returns whether there was any. After an error the page is repeated.
+    pub(super) fn advance(&self) -> Result<bool, ServiceError> {
+        let store = &self.publisher.store;
+        let snapshot = self.publisher.membership.snapshot();
+        let mut has_worked = false;
+        for request in &snapshot.history {
+            let _jobs = self.jobs.lock();
+            let mut job = HistoryJob::load(store, request)?;
+            if job.pass.is_finished {
+                if !job.pass.skipped.iter().any(|hub| snapshot.may_receive(hub)) {
+                    continue;
+                }
+                job.pass = Pass::default();
+            }
+            self.wait_for_turn()?;
+            let copies = self.next_page(&mut job)?;
+            self.send(&snapshot, request, &mut job, copies)?;
+            job.save(store, request)?;
+            has_worked = true;
+        }
+        Ok(has_worked)
+    }
+
+    /// Lets live publishes finish first. Fails unless this hub may release, and its catalog reflects its whole log.
+    fn wait_for_turn(&self) -> Result<(), ServiceError> {
+        let publisher = &self.publisher;
+        publisher.under_way.wait_for_current();
+        publisher.check_may_publish()?;
+        publisher.check_ready().map_err(ServiceError::not_yet)?;
+        if !publisher.log.writer.status().gate_open || !publisher.store.queued_entries(LeafKind::Publish)?.is_empty() {
+            return Err(log_unavailable());
+        }
+        // After a restore, the log may have later versions and withdrawals of the stored objects.
+        if own_envelopes::found(&self.lifecycle)?.is_none() {
+            return Err(ServiceError::not_yet("this hub is still recovering its objects from other hubs"));
+        }
+        let sync = &self.lifecycle.sync;
+        while sync.withdrawals.follow(&sync.ingest.intake)? {}
+        Ok(())
+    }
+
+    /// Moves a job past its next page, and returns the local copies in that page, newest first.
+    fn next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
+        let catalog = &self.publisher.catalog;
+        let position = job.pass.position.as_deref().map_or(Ok(None), |text| catalog.decode_cursor(text))?;
+        if position.is_none() {
+            job.pass = Pass::default();
+        }
+        let position = position.map_or_else(|| catalog.head(), Ok)?;
+        let page = catalog.feed(position, PAGE_CHANGES).backwards().next_page()?;
+        job.pass.position = Some(catalog.encode_cursor(page.next)?);
+        job.pass.is_finished = !page.more || page.next <= catalog.cursor_at(job.since)?;
+        let stored = page.items.into_iter().filter(|change| change.kind == ChangeKind::Stored);
+        let mut records = Vec::from_iter(stored.map(|change| change.record));
+        job.pass.reached = records.last().map(|record| record.stored.max(job.since)).or(job.pass.reached);
+        records.retain(|record| record.origin == catalog.me);
+        Ok(records)
+    }
+
+    /// Releases those of the copies that are due, and counts the results.
+    fn send(
+        &self,
+        snapshot: &MembershipSnapshot,
+        request: &HistoryRequest,
+        job: &mut HistoryJob,
+        copies: Vec<ObjectRecord>,
+    ) -> Result<(), ServiceError> {
+        for copy in copies.iter().filter(|copy| copy.standing == ObjectStatus::Withdrawn) {
+            self.lifecycle.sync.withdrawals.withdraw_late_history(copy)?;
+        }
+        let _prefetch = self.publisher.store.prefetch_records(copies.iter().map(|copy| copy.object.uuid));
+        let scope = HistoryScope { group: request.group, approver: job.approver };
+        let selector = Selector { catalog: &self.publisher.catalog, scope, since: job.since, hubs: &job.hubs };
+        let selected = parallel::PUBLISH.map(copies, |copy| selector.select(copy));
+        let selected = selected.into_iter().filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?;
+        let size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
+        let pass = &mut job.pass;
+        for batch in parallel::batches(selected.into_iter(), PAGE_CHANGES, BATCH_BYTES, size) {
+            let released = self.release(snapshot, &batch)?;
+            for Selection { candidate, sent, awaiting_approval, .. } in batch {
+                pass.skipped.extend(candidate.hubs.iter().filter(|hub| !snapshot.may_receive(hub)));
+                for hub in candidate.hubs.union(&sent) {
+                    let counts = pass.counts.entry(*hub).or_default();
+                    let is_sent = sent.contains(hub) || released.contains(&(candidate.copy.object.uuid, *hub));
+                    counts.sent += u64::from(is_sent);
+                    counts.withheld += u64::from(!is_sent);
+                }
+                for hub in awaiting_approval {
+                    pass.counts.entry(hub).or_default().awaiting_approval += 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns each object that is in the log now, with each of its recipients.
+    fn release(
+        &self,
+        snapshot: &MembershipSnapshot,
+        batch: &[Selection],
+    ) -> Result<BTreeSet<(ObjectUuid, HubId)>, ServiceError> {
+        let candidates = batch.iter().map(|selection| &selection.candidate);
+        let due = candidates.filter(|candidate| candidate.hubs.iter().any(|hub| snapshot.may_receive(hub)));
+        let plans = plan_history(&self.publisher, snapshot, due.collect())?;
+        let mut released = BTreeSet::new();
+        for outcome in publish::execute(&self.publisher, plans, &PublishParameters::default()) {
+            match outcome {
+                ExecutionOutcome::Published(published) if has_index(&published.answer) => {
+                    let plan = &published.planned.plan;
+                    released.extend(plan.views.iter().flat_map(|view| &view.hubs).map(|hub| (plan.object, *hub)));
+                }
+                ExecutionOutcome::Published(_) => return Err(log_unavailable()),
+                ExecutionOutcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
+                ExecutionOutcome::Refused(planned, error) => {
+                    tracing::info!(object = %planned.plan.object.hyphenated(), %error, "an object is withheld from history");
+                }
+                ExecutionOutcome::Unreleased(_) => {}
+            }
+        }
+        Ok(released)
+    }
+}
+
+fn has_index(response: &AppendResponse) -> bool {
+    matches!(
+        response,
+        AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Repeated { first: Some(_) }
+    )
+}
+
+fn log_unavailable() -> ServiceError {
+    ServiceError::not_yet("the log does not accept entries at the moment")
+}

@@ -1,0 +1,170 @@
+//! AT shares with EE in a group, which LU joins later. The scenario `history` covers a hub that joins the consortium.
+
+use cresset_crypto::group::encrypt_group_document;
+use cresset_interop::Formats;
+use cresset_network::transport::fixture::NOW;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{GroupId, RosterVersion, UnixSeconds};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::membership::chain::RosterFile;
+use cresset_protocol::membership::extensions::RosterExtensions;
+use cresset_protocol::membership::roster::{GroupDocument, RosterBody};
+use serde_json::json;
+use tokio::task::block_in_place;
+
+use super::HistoryState::{self, Done, NeedsApproval, Waiting};
+use crate::startup::HubServices;
+use crate::startup::fixture::TestHub;
+use crate::withdrawal::Class;
+use crate::withdrawal::tests::{event, id, replicate, withdraw};
+
+const GROUP: GroupId = GroupId([7; 16]);
+const ALL: [&str; 3] = ["AT", "EE", "LU"];
+
+struct Group {
+    origin: TestHub,
+    newcomer: HubServices,
+}
+
+impl Group {
+    async fn start() -> Self {
+        let origin = TestHub::start(|_| ()).await;
+        let newcomer = origin.start_peer("LU", Formats::default()).await;
+        let group = Self { origin, newcomer };
+        group.change_roster(&["AT", "EE"], None);
+        group
+    }
+
+    /// Without `granted_since`, the roster is as release 0.3.0 wrote it.
+    fn change_roster(&self, members: &[&str], granted_since: Option<UnixSeconds>) {
+        let roster = self.origin.services.log.membership.snapshot().roster.clone();
+        let version = RosterVersion(roster.version().0 + 1);
+        let mut body = RosterBody { version, predecessors: vec![roster.digest()], ..roster.body().clone() };
+        let document = GroupDocument {
+            id: GROUP,
+            version: version.0,
+            name: "energy".to_owned(),
+            members: members.iter().map(|country| roster.find(country).unwrap().id).collect(),
+            history_from: granted_since.unwrap_or(NOW),
+            salt: [1; 32],
+            demand: None,
+        };
+        body.groups = vec![encrypt_group_document(&body, &roster.consortium(), &document, NOW).unwrap()];
+        let mut extensions = RosterExtensions::default();
+        extensions.history_groups.extend(granted_since.map(|_| GROUP));
+        let file = self.origin.signed_encoded_roster(version, extensions.append_to(&codec::encode(&body)).unwrap());
+        self.origin.adopt_roster(&file).unwrap();
+        let log = &self.newcomer.log;
+        log.membership.accept(&RosterFile::from_bytes(&file).unwrap().rosters, log.now()).unwrap();
+    }
+
+    async fn publish(&self, number: u8, version: u64, labels: [&str; 2]) {
+        let [first, second] = labels.map(|label| format!("tlp:{label}"));
+        let query = serde_json::from_value(json!({ "group": "energy", "only": true, "lane": "urgent" })).unwrap();
+        let document = event(number, version, &first, &second);
+        self.origin.services.publisher.publish(Some(1_001), document, query).await.unwrap();
+    }
+
+    /// Finishes the jobs. Returns LU's state, and the objects that are sent, withheld and waiting for approval.
+    fn settle(&self) -> Option<(HistoryState, [u64; 3])> {
+        let origin = &self.origin.services;
+        block_in_place(|| while origin.history.advance().unwrap() {});
+        replicate(origin, &self.newcomer);
+        let outgoing = origin.history.progress().unwrap().outgoing.pop()?;
+        Some((outgoing.state, [outgoing.sent, outgoing.withheld, outgoing.awaiting_approval]))
+    }
+
+    /// How many of an event's two attributes LU serves.
+    fn served(&self, number: u8) -> usize {
+        let catalog = &self.newcomer.catalog;
+        let Some(record) = catalog.current(&id(number)).unwrap().live() else { return 0 };
+        let view = catalog.open(&record.object).unwrap().unwrap();
+        view.units().iter().filter(|unit| unit.attributes.iter().any(|field| field.value.contains(".evil-"))).count()
+    }
+
+    fn published_views(&self) -> usize {
+        let log = &self.origin.services.log;
+        let entries = log.store.logs.entries(&log.id, 0..u64::MAX).unwrap();
+        entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Publish).count()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn green_needs_a_grant_and_amber_an_approval_too() {
+    let group = Group::start().await;
+    let origin = &group.origin.services;
+    group.publish(1, 10, ["green", "green"]).await;
+    group.origin.pass(10);
+    group.publish(2, 10, ["green", "amber"]).await;
+    group.publish(3, 10, ["amber", "red"]).await;
+    group.publish(4, 10, ["green", "amber+strict"]).await;
+    group.publish(5, 10, ["green", "green"]).await;
+    withdraw(origin, 5, Class::Error);
+    let feed_head = origin.catalog.head().unwrap();
+    let served = || [1, 2, 3, 4, 5].map(|number| group.served(number));
+
+    group.change_roster(&ALL, None);
+    assert_eq!((group.settle(), served()), (None, [0; 5]));
+    assert!(origin.history.approve("energy", 7).is_err());
+
+    group.change_roster(&ALL, Some(UnixSeconds(NOW.0 + 5)));
+    assert_eq!((group.settle(), served()), (Some((NeedsApproval, [2, 0, 2])), [0, 1, 0, 1, 0]));
+    let leaf = |number| group.newcomer.catalog.current(&id(number)).unwrap().live().unwrap().object.index;
+    assert!(leaf(4) < leaf(2), "the newest object comes first");
+
+    block_in_place(|| origin.history.approve("energy", 7)).unwrap();
+    assert_eq!((group.settle(), served()), (Some((Done, [3, 0, 0])), [0, 2, 1, 1, 0]));
+    let incoming = group.newcomer.history.progress().unwrap().incoming;
+    assert_eq!((incoming[0].received, incoming[0].oldest), (3, Some(NOW.0 + 10)));
+    assert_eq!(origin.catalog.head().unwrap(), feed_head, "the origin's readers see no change");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_approval_does_not_cover_a_later_grant() {
+    let group = Group::start().await;
+    group.publish(1, 10, ["amber", "amber"]).await;
+    group.change_roster(&ALL, Some(UnixSeconds(NOW.0 + 5)));
+    block_in_place(|| group.origin.services.history.approve("energy", 7)).unwrap();
+    group.change_roster(&ALL, Some(NOW));
+    assert_eq!((group.settle(), group.served(1)), (Some((NeedsApproval, [0, 0, 1])), 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_versions_and_withdrawals_reach_the_new_holder() {
+    let group = Group::start().await;
+    let origin = &group.origin.services;
+    for number in 1..=3 {
+        group.publish(number, 10, ["green", "green"]).await;
+    }
+    group.change_roster(&ALL, Some(NOW));
+    assert_eq!(group.settle(), Some((Done, [3, 0, 0])));
+    let newcomer = group.newcomer.log.me;
+    assert!(origin.publisher.holders(&id(1), None).unwrap().contains_key(&newcomer));
+
+    assert!(withdraw(origin, 1, Class::PersonalData).hubs.contains(&newcomer));
+    group.publish(2, 20, ["green", "red"]).await;
+    group.publish(3, 20, ["red", "red"]).await;
+    block_in_place(|| while origin.withdrawals.examine_new_versions().unwrap() {});
+    group.settle();
+    assert_eq!([1, 2, 3].map(|number| group.served(number)), [0, 1, 0]);
+    for number in 1..=3 {
+        assert_eq!(group.newcomer.withdrawals.cases_of(&id(number)).unwrap().len(), 1, "event {number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_outlasts_a_suspension_and_a_restart_and_is_sent_once() {
+    let Group { origin, newcomer } = Group::start().await;
+    let suspension = origin.suspension(newcomer.log.me, 30);
+    origin.services.log.membership.accept_suspensions(&[suspension], NOW).unwrap();
+    let mut group = Group { origin, newcomer };
+    group.publish(1, 10, ["green", "green"]).await;
+    group.change_roster(&ALL, Some(NOW));
+    assert_eq!((group.settle(), group.served(1)), (Some((Waiting, [0, 1, 0])), 0));
+
+    group.origin.pass(31);
+    group.origin = group.origin.restart().await;
+    assert_eq!((group.settle(), group.served(1)), (Some((Done, [1, 0, 0])), 2));
+    block_in_place(|| group.origin.services.history.retry()).unwrap();
+    assert_eq!((group.settle(), group.published_views()), (Some((Done, [1, 0, 0])), 2));
+}
