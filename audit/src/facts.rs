@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cresset_policy::decision::Outcome as Decided;
+use cresset_policy::history::HistoryRecord;
 use cresset_policy::plan::approval::Approval;
 use cresset_policy::{Interventions, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion};
@@ -50,6 +51,8 @@ pub(crate) struct ReleaseFacts {
     /// The leaf index of each PUBLISH record, with its TLP label if the bundle contains the record.
     pub(crate) views: Vec<(u64, Option<Tlp>)>,
     pub(crate) reasons: Option<Box<ReleaseReasons>>,
+    /// Set if the release is history for a new member.
+    pub(crate) history: Option<Box<HistoryRecord>>,
 }
 
 impl ReleaseFacts {
@@ -159,8 +162,21 @@ impl RetainedLogRecords {
         let format = None;
         let message = None;
         let views = Vec::new();
-        let release =
-            ReleaseFacts { leaf, time, object, version, units, format, message, named, portions, views, reasons };
+        let history = audit.is_history().then(|| HistoryRecord::of_table(table.bytes)).flatten().map(Box::new);
+        let release = ReleaseFacts {
+            leaf,
+            time,
+            object,
+            version,
+            units,
+            format,
+            message,
+            named,
+            portions,
+            views,
+            reasons,
+            history,
+        };
         self.releases.push(release);
     }
 

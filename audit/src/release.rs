@@ -103,8 +103,9 @@ pub(crate) fn judge(
     }
     let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
     let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
+    let kind = if table.is_history() { "history release" } else { "release" };
     let words = format!(
-        "release of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
+        "{kind} of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
         table.unit_count(),
         table.classes.len(),
         table.recipients.len(),

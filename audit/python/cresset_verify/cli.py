@@ -86,6 +86,8 @@ def to_text(result: Result) -> str:
         lines.append(f"{log.origin}: {log.size} leaves, {log.confirmed_size} confirmed, {scope}")
         if log.in_scope:
             lines.append(f"  {confirmation(log)}")
+        if log.history:
+            lines.append(f"  history for new members: {len(log.history)} releases, which --json lists")
     return "\n".join([*lines, NOT_CHECKED])
 
 

@@ -4,7 +4,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from itertools import pairwise
 
-from . import cbor
+from . import cbor, history
 from .cbor import ascending
 from .crypto import label, sha256
 from .leaf import URGENT, Kind
@@ -54,7 +54,8 @@ def permitted_views(
     item = cbor.decode(entry.audit)
     if not isinstance(item, dict):
         raise Fault("malformed decision table")
-    require(cbor.read(str, item.get(0)) in ENGINES, "the decisions are of an unknown engine", Verdict.INCOMPLETE)
+    engine = cbor.read(str, item.get(0)).removesuffix(history.ENGINE_SUFFIX)
+    require(engine in ENGINES, "the decisions are of an unknown engine", Verdict.INCOMPLETE)
     table = cbor.read(DecisionTable, item)
     _check_form(table)
     about = table.uuid, table.version, table.bundles
@@ -65,6 +66,9 @@ def permitted_views(
     require(table.situation.exercise == exercise, "the decision and the container differ on exercise data")
     _check_recipients(table, roster, log.manifest.hub)
     _check_approval(table, item, log.chain.digests)
+    if table.engine != engine:
+        given = (set(_permitted(table, hub)) for hub in range(len(table.recipients)))
+        history.check(log, entry, roster, table, item.get(history.EXTENSION_KEY), given)
     # The first is a baseline, which is part of the specification and need not be in the bundle.
     require(all(digest in bundles for digest in table.bundles[1:]), "a policy bundle is absent", Verdict.INCOMPLETE)
     agreed = [digest for digest in table.bundles[1:] if bundles[digest].layer == CONSORTIUM_LAYER]

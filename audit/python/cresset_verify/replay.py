@@ -10,7 +10,7 @@ from .logs import Logs
 from .partners import Agreements
 from .private import PrivateRecords
 from .public import PublicRecords
-from .replica import Replica
+from .replica import HistoryRelease, Replica
 from .request import Request, hubs_named
 from .rosters import Chain
 from .shapes import PolicyBundle
@@ -32,6 +32,7 @@ class LogSummary:
     confirmed_until: int | None
     other_states: int
     states_needed: int | None
+    history: list[HistoryRelease]
 
 
 @dataclass
@@ -157,4 +158,5 @@ def _judge(log: Replica, logs: Logs, in_scope: bool) -> LogSummary:
     witnessed = Verdict.RECOVERED if log.manifest.prologue else Verdict.WITNESSED
     verdict = witnessed if confirmed >= needed else Verdict.SIGNED_ONLY
     summary = log.id.hex(), log.origin, log.size, log.tree.root().hex(), in_scope, needed, confirmed, verdict
-    return LogSummary(*summary, logs.confirmed_until(log), len(logs.other_states(log)), logs.states_needed(log))
+    confirmation = logs.confirmed_until(log), len(logs.other_states(log)), logs.states_needed(log)
+    return LogSummary(*summary, *confirmation, log.records.history)

@@ -42,6 +42,17 @@ class Entry:
 
 
 @dataclass
+class HistoryRelease:
+    """An earlier object that was released to new members."""
+
+    leaf: int
+    uuid: str
+    to: list[str]
+    group: str | None
+    parent_leaf: int
+
+
+@dataclass
 class Records:
     """What the records of a replica say about the log and about other logs."""
 
@@ -55,6 +66,7 @@ class Records:
     erased: set[int] = field(default_factory=set)
     """Leaves whose opening an ERASE leaf covers."""
     close: Close | None = None
+    history: list[HistoryRelease] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
     recipients: dict[int, frozenset[bytes] | None] = field(default_factory=dict)
     """The hubs that may have a view, by its leaf; None where the records do not show them."""

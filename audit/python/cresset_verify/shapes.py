@@ -602,6 +602,24 @@ class Approval:
     approvers: Annotated[list[Approver], Range(1, 2**64)]
 
 
+class HistoryGrant(NamedTuple):
+    hub: Id
+    since: int
+
+
+@dataclass
+class HistoryScope:
+    group: Id | None
+    approver: Approver | None
+
+
+@dataclass
+class HistoryRecord:
+    scope: HistoryScope
+    parent: LeafRef
+    first_released: int
+
+
 @dataclass
 class DecisionTable:
     engine: str

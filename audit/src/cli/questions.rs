@@ -26,6 +26,9 @@ pub(super) struct ReleasesArgs {
     /// Only recipients that the publisher did not name.
     #[arg(long)]
     unnamed: bool,
+    /// Only history for new members, with its grant and approval.
+    #[arg(long)]
+    history: bool,
     #[command(flatten)]
     asked: CommonQueryArgs,
 }
@@ -78,7 +81,7 @@ pub(super) struct CommonQueryArgs {
 
 impl ReleasesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let Self { from, to, tlp, unnamed, mut asked } = self;
+        let Self { from, to, tlp, unnamed, history, mut asked } = self;
         // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
         asked.audit.terms.hub.extend(from.iter().cloned());
         // A bundle that was limited to one recipient must not be accepted for a query about another.
@@ -87,7 +90,9 @@ impl ReleasesArgs {
             concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
         }
         let period = asked.audit.period();
-        asked.run(&AuditQuery::Releases(ReleaseFilter { from, to, period, tlp, unnamed }), json)
+        let filter = ReleaseFilter { from, to, period, tlp, unnamed };
+        let query = if history { AuditQuery::History(filter) } else { AuditQuery::Releases(filter) };
+        asked.run(&query, json)
     }
 }
 

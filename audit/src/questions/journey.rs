@@ -254,6 +254,10 @@ fn decision(
     let Some(reasons) = &release.reasons else { return Vec::new() };
     let mut steps = Vec::new();
     let mut decided = vec![count(release.units, "unit")];
+    if let Some(history) = &release.history {
+        decided.push(format!("history of leaf {}", history.parent.index.0));
+        decided.extend(history.scope.approver.map(|approver| format!("approved by user {}", approver.user)));
+    }
     if let Some(approval) = &reasons.approval {
         decided.push(format!("published by user {}", approval.publisher));
         for by in &approval.approvers {

@@ -47,13 +47,15 @@ pub enum AuditQuery {
     Matches(MatchFilter),
     /// The exports and imports of a period.
     Transfers(Period),
+    /// The releases that are history for a new member.
+    History(ReleaseFilter),
 }
 
 impl AuditQuery {
     /// Returns the data that a replay must retain to answer this question.
     pub fn needs(&self) -> RetainedData {
         match self {
-            Self::Releases(_) | Self::Matches(_) | Self::Transfers(_) => RetainedData::Releases,
+            Self::Releases(_) | Self::History(_) | Self::Matches(_) | Self::Transfers(_) => RetainedData::Releases,
             Self::Journey(object) => RetainedData::Object(*object),
             Self::Members(_) | Self::Policies(..) | Self::Rules(..) => RetainedData::Rosters,
         }
@@ -80,6 +82,7 @@ impl AuditQuery {
         };
         let mut table = match self {
             Self::Releases(filter) => releases::table(history, filter, report)?,
+            Self::History(filter) => releases::history_table(history, filter, report)?,
             Self::Journey(object) => journey::table(history, object, report)?,
             Self::Members(period) => members::table(history, report, period),
             Self::Policies(period, hubs) => policies::table(history, report, period, hubs)?,
@@ -99,7 +102,7 @@ impl AuditQuery {
 
     const fn name(&self) -> &'static str {
         match self {
-            Self::Releases(_) => "releases",
+            Self::Releases(_) | Self::History(_) => "releases",
             Self::Journey(_) => "journey",
             Self::Members(_) => "members",
             Self::Policies(..) => "policies",

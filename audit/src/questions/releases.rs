@@ -40,6 +40,22 @@ const MAIN_COLUMNS: &[&str] = &["time", "from", "to", "tlp", "named", "object", 
 /// If a bundle has titles, the title replaces the version and unit columns.
 const TITLED_COLUMNS: &[&str] =
     &["time", "from", "to", "tlp", "named", "object", "format", "state", "unverified_title"];
+const HISTORY_COLUMNS: &[&str] = &[
+    "time",
+    "from",
+    "to",
+    "tlp",
+    "object",
+    "first_released",
+    "group",
+    "approved_by",
+    "state",
+    "version",
+    "leaf",
+    "parent_leaf",
+];
+const HISTORY_MAIN_COLUMNS: &[&str] =
+    &["time", "from", "to", "tlp", "object", "first_released", "group", "approved_by", "state"];
 
 /// Selects releases. An empty list matches everything.
 #[derive(Clone, Debug, Default)]
@@ -69,11 +85,8 @@ pub(super) fn table<'h>(
     filter: &'h ReleaseFilter,
     report: &'h Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let find = |names| history.names.find(names).map_err(AuditQueryError::UnknownHub);
-    let from = find(&filter.from)?;
-    let to = find(&filter.to)?;
-    let mut releases = history.all_releases();
-    releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
+    let mut selected = SelectedReleases::new(history, filter)?;
+    let releases = &mut selected.releases;
     let all = releases.len();
     releases.retain(|(_, release)| !release.is_message());
     let left_out = match (all - releases.len()) as u64 {
@@ -82,7 +95,6 @@ pub(super) fn table<'h>(
             format!("\nNot counted: {} of private matching. See `cresset-audit matches`.", count(left_out, "message"))
         }
     };
-    let selected = SelectedReleases { history, filter, from, to, releases };
     let titles = &report.titles;
     Ok(QueryTable {
         summary: selected.summary(report) + &left_out,
@@ -95,7 +107,35 @@ pub(super) fn table<'h>(
     })
 }
 
+pub(super) fn history_table<'h>(
+    history: &'h AuditHistory,
+    filter: &'h ReleaseFilter,
+    report: &'h Report,
+) -> Result<QueryTable<'h>, AuditQueryError> {
+    let mut selected = SelectedReleases::new(history, filter)?;
+    selected.releases.retain(|(_, release)| release.history.is_some());
+    Ok(QueryTable {
+        summary: format!("As history: {}", selected.summary(report)),
+        columns: HISTORY_COLUMNS,
+        main_columns: HISTORY_MAIN_COLUMNS,
+        rows: Box::new(move |sink| {
+            let mut rows =
+                selected.holdings().filter_map(|(log, release, holding)| history_row(history, log, release, &holding));
+            rows.try_for_each(|row| sink(&row))
+        }),
+    })
+}
+
 impl<'h> SelectedReleases<'h> {
+    fn new(history: &'h AuditHistory, filter: &'h ReleaseFilter) -> Result<Self, AuditQueryError> {
+        let find = |names| history.names.find(names).map_err(AuditQueryError::UnknownHub);
+        let from = find(&filter.from)?;
+        let to = find(&filter.to)?;
+        let mut releases = history.all_releases();
+        releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
+        Ok(Self { history, filter, from, to, releases })
+    }
+
     /// The copies that match the recipient and TLP filters. The `unnamed` filter is not applied.
     fn holdings(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
         let all = self.releases.iter().flat_map(|&(log, release)| {
@@ -178,4 +218,27 @@ fn row(
         release.format.as_deref().into(),
         titles.get(&log.id, &release.object).into(),
     ]
+}
+
+fn history_row(
+    history: &AuditHistory,
+    log: &LogHistory,
+    release: &ReleaseFacts,
+    holding: &RecipientCopy<'_>,
+) -> Option<Row> {
+    let record = release.history.as_deref()?;
+    Some(vec![
+        time(release.time),
+        history.names.short(&log.hub).into(),
+        history.names.short(&holding.hub).into(),
+        holding.tlp.label().into(),
+        release.object.hyphenated().into(),
+        time(record.first_released.0),
+        record.scope.group.map(|group| group.to_string()).into(),
+        record.scope.approver.map(|approver| approver.user).into(),
+        holding.state.name().into(),
+        release.version.0.into(),
+        release.leaf.into(),
+        record.parent.index.0.into(),
+    ])
 }

@@ -14,11 +14,18 @@ use crate::attachments::FetchRecord;
 use crate::facts::CheckedDecisionTable;
 use crate::matching::MatchSummary;
 use crate::release::judge;
+use crate::tiles::TreeBuilder;
 use crate::views::OpenRelease;
 use crate::words::{format_name, plain};
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn release(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+    pub(super) fn release(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+        tree: &TreeBuilder<'_>,
+    ) {
         let Some(share) = self.or_invalid(at, ReleaseShare::decode(&opening.share)) else { return };
         if let Some(fault) = self.out.policies.fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
             self.invalid(at, fault);
@@ -48,6 +55,9 @@ impl RecordChecker<'_, '_> {
         }
         if let Some((audit, bytes)) = judged.table.as_ref().zip(audit) {
             self.note_container(audit);
+            if audit.is_history() {
+                self.check_history(at, &judged.open.share, audit, bytes, tree);
+            }
             let table = CheckedDecisionTable { audit, bytes, is_confirmed: judged.decisions.is_some() };
             self.out.facts.release(at.index, at.leaf.time.0, &judged.open.share, &table);
         }

@@ -1,6 +1,7 @@
 //! Replays a log's records: checks entries against leaves, public records against the roster, and private commitment openings.
 
 mod decisions;
+mod history;
 mod openings;
 mod public;
 mod roster_order;
@@ -116,6 +117,9 @@ pub struct RecordCounts {
     /// Published private-matching messages. They are checked like other objects, but not listed in the report.
     #[serde(skip_serializing_if = "is_zero")]
     pub matching_views: u64,
+    /// RELEASE records that give an earlier object to a new member.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub history_releases: u64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -382,7 +386,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }
         match kind {
             RecordKind::Publish => self.publish(at, opening, audit),
-            RecordKind::Release => self.release(at, opening, audit),
+            RecordKind::Release => self.release(at, opening, audit, tree),
             RecordKind::KeyGrant => self.key_grant(at, opening),
             RecordKind::Withdraw => self.withdraw(at, opening, audit, tree),
             RecordKind::Slot => self.slot(at, opening, audit),

@@ -56,8 +56,8 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Checks that the target hash of an ERASE or WITHDRAW matches an earlier leaf of this log or of an earlier generation.
-    fn target(
+    /// Checks that the target hash of a record matches an earlier leaf of this log or of an earlier generation.
+    pub(super) fn target(
         &mut self,
         at: &IndexedLeaf<'_>,
         target: &LeafRef,

@@ -198,6 +198,13 @@ impl LogReport {
                 "  consistent with the decisions: {audiences_confirmed} audiences, {receipts_confirmed} receipts of other hubs"
             )?;
         }
+        if self.records.history_releases > 0 {
+            let releases = self.records.history_releases;
+            writeln!(
+                out,
+                "  history for new members: {releases} releases, which `cresset-audit releases --history` lists"
+            )?;
+        }
         if self.records.matching_views > 0 {
             let views = self.records.matching_views;
             writeln!(out, "  private matching: {views} views, which `cresset-audit matches` lists")?;

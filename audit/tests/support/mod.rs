@@ -130,6 +130,11 @@ impl Consortium {
 
     /// Like `change`, and also sets the partner entries.
     pub fn change_with(&mut self, partners: &Partners, change: impl FnOnce(&mut RosterBody)) {
+        self.change_extended(|body| partners.append_to(body).unwrap(), change);
+    }
+
+    /// Like `change`. `extend` adds extension fields to the encoded body.
+    pub fn change_extended(&mut self, extend: impl FnOnce(&[u8]) -> Vec<u8>, change: impl FnOnce(&mut RosterBody)) {
         let before: RosterBody = codec::decode(&self.rosters.last().unwrap().body, 1 << 20).unwrap();
         let mut body = RosterBody {
             version: RosterVersion(before.version.0 + 1),
@@ -139,7 +144,7 @@ impl Consortium {
             ..before
         };
         change(&mut body);
-        let signed = self.sign_bytes(partners.append_to(&codec::encode(&body)).unwrap(), body.version, 2);
+        let signed = self.sign_bytes(extend(&codec::encode(&body)), body.version, 2);
         self.rosters.push(signed);
     }
 

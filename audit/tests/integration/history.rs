@@ -1,0 +1,58 @@
+//! History releases are checked against the grant in the roster.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
+
+use cresset_audit::report::Report;
+use cresset_audit::verdict::Verdict;
+use cresset_policy::engine::HISTORY_ENGINE_VERSION;
+use cresset_policy::history::{HistoryRecord, HistoryScope};
+use cresset_policy::{Engine, ReleasePlan};
+use cresset_protocol::ids::{GroupId, UnixSeconds};
+use cresset_protocol::membership::extensions::{HistoryGrant, RosterExtensions};
+
+use crate::support::log::START;
+use crate::support::story::AuditFixture;
+use crate::support::{expect, expect_clean, hub_id, replay};
+
+const NOT_COVERED: &str = "history that no grant in the roster covers";
+
+/// Hub 3 gets history, under a roster that grants it to `granted`. `forge` also gets the plan of an ordinary release.
+fn audit(granted: &[u8], forge: impl FnOnce(&mut HistoryRecord, &mut ReleasePlan, ReleasePlan)) -> Report {
+    let mut story = AuditFixture::begin();
+    story.publish();
+    let mut extensions = RosterExtensions::default();
+    extensions.history.extend(granted.iter().map(|hub| HistoryGrant { hub: hub_id(*hub), from: UnixSeconds(START) }));
+    story.consortium.change_extended(|body| extensions.append_to(body).unwrap(), |_| ());
+    let scope = HistoryScope::default();
+    let engine = Engine::baseline().unwrap();
+    let mut plan = story.plan().into_history(&engine, &story.plan().audit, &scope, &[hub_id(3)].into()).unwrap();
+    let mut record = HistoryRecord { scope, parent: story.leaf(story.views[1]), first_released: UnixSeconds(START) };
+    forge(&mut record, &mut plan, story.plan());
+    let mut table = plan.audit.to_bytes().unwrap();
+    record.add_to_table(&mut table).unwrap();
+    story.publish_as(&plan, &table, plan.views.len() as u32);
+    replay(&story.consortium.request(&[&story.export(0)]))
+}
+
+#[test]
+fn granted_history_is_replayed_and_counted() {
+    let report = audit(&[3], |_, _, _| ());
+    expect_clean(&report, Verdict::SignedOnly);
+    assert_eq!(report.logs.iter().map(|log| log.records.history_releases).sum::<u64>(), 1);
+}
+
+#[test]
+fn history_for_another_hub_date_or_group_is_invalid() {
+    expect(&audit(&[2], |_, _, _| ()), Verdict::Invalid, NOT_COVERED);
+    expect(&audit(&[3], |record, _, _| record.first_released.0 -= 1), Verdict::Invalid, NOT_COVERED);
+    expect(&audit(&[3], |record, _, _| record.scope.group = Some(GroupId([7; 16]))), Verdict::Invalid, NOT_COVERED);
+}
+
+#[test]
+fn history_with_red_or_without_its_parent_is_invalid() {
+    let with_red = audit(&[1, 2, 3], |_, plan, ordinary| {
+        *plan = ordinary;
+        HISTORY_ENGINE_VERSION.clone_into(&mut plan.audit.engine);
+    });
+    expect(&with_red, Verdict::Invalid, NOT_COVERED);
+    expect(&audit(&[3], |record, _, _| record.parent.index.0 -= 1), Verdict::Invalid, "its target is not leaf");
+}
