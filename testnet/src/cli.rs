@@ -13,8 +13,8 @@ use crate::full_size;
 use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    attachments, desk, disk_loss, early_warning, files, firewalls, first_light, fork, formats, large, matching,
-    members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing, ten_years,
+    attachments, desk, disk_loss, early_warning, files, firewalls, first_light, fork, formats, history, large,
+    matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing, ten_years,
     token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute, default_directory};
@@ -184,6 +184,8 @@ enum Scenario {
     Standing,
     /// Hubs exchange contact details; a coordinator and an auditor take part without a log.
     Members,
+    /// Hubs that join late get the earlier objects of a group or of the consortium, and the auditor lists them.
+    History,
     /// PyMISP reads a hub as its own organisation, a cleared person and constituents; each sees its share and no trace of the rest.
     National,
     /// Five hubs with interconnected MISP servers: every event arrives everywhere once, without loops.
@@ -286,6 +288,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Standing, dir, keep, seed, .. } => {
             in_directory(dir, "standing", keep, |directory| standing::run(directory, seed))
+        }
+        Command::Scenario { scenario: Scenario::History, dir, keep, .. } => {
+            in_directory(dir, "history", keep, history::run)
         }
         Command::Scenario { scenario: Scenario::Members, dir, keep, .. } => {
             in_directory(dir, "members", keep, members::run)

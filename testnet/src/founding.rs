@@ -45,6 +45,24 @@ pub(crate) fn found(
     Ok(FoundedConsortiumIds { consortium, group })
 }
 
+/// Admits a hub to a founded consortium, with further options of `roster next`. Returns the roster file.
+pub(crate) fn admit_later(
+    office: &TestPkiAdmin<'_>,
+    site: &HubSite,
+    consortium: &str,
+    version: u64,
+    options: &[&str],
+) -> Result<PathBuf> {
+    office.request(site, consortium)?;
+    let mut files = vec![format!("--request={}", request_file(site).display())];
+    let approvals = office.review_and_approve(std::slice::from_ref(site), consortium, version - 1)?;
+    files.extend(approvals.iter().map(|approval| format!("--approval={}", approval.display())));
+    let options = Vec::from_iter(files.iter().map(String::as_str).chain(options.iter().copied()));
+    let roster = change_roster(office.programs, office.topology, consortium, version, &options)?;
+    office.admit(site, consortium, version)?;
+    Ok(roster)
+}
+
 /// Drafts, signs and assembles a version of the roster, and returns the chain's file.
 fn next_roster(office: &TestPkiAdmin<'_>, consortium: &str, version: u64, options: &[&OsStr]) -> Result<PathBuf> {
     let body = office.topology.root.join(format!("roster-{version}.body.cbor"));
@@ -233,11 +251,11 @@ impl TestPkiAdmin<'_> {
                 .with_context(|| format!("cannot create the enrolment request of {}", site.name))?;
         }
         story.say("Each hub generates its keys and signs an enrolment request with them.");
-        let approvals = self.review_and_approve(consortium)?;
+        let approvals = self.review_and_approve(&self.topology.hubs, consortium, 0)?;
         story.say(&format!("{} officers review and approve each request.", self.quorum()));
         let group_id = self.next_roster(consortium, &approvals, group)?;
         for site in &self.topology.hubs {
-            self.admit(site, consortium).with_context(|| format!("{} cannot be admitted", site.name))?;
+            self.admit(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
         }
         story.say(&format!(
             "Roster version 1 lists {} hubs and is signed by {} officers. Each hub receives its certificate in a bundle \
@@ -276,19 +294,19 @@ impl TestPkiAdmin<'_> {
         Ok(())
     }
 
-    fn review_and_approve(&self, consortium: &str) -> Result<Vec<PathBuf>> {
+    fn review_and_approve(&self, sites: &[HubSite], consortium: &str, version: u64) -> Result<Vec<PathBuf>> {
         let mut approvals = Vec::new();
-        for site in &self.topology.hubs {
+        for site in sites {
             let mut review = self.programs.command("cresset-pki");
             review.arg("review").arg(request_file(site));
-            run(self.with_chain(&mut review, 0, consortium), &[0])
+            run(self.with_chain(&mut review, version, consortium), &[0])
                 .with_context(|| format!("the request of {} does not pass review", site.name))?;
             for (n, officer) in self.topology.officers.iter().take(self.quorum()).enumerate() {
                 let approval = site.directory.join(format!("approval-{}.cbor", n + 1));
                 let mut command = self.programs.command("cresset-pki");
                 command.arg("approve").arg(request_file(site)).arg("--officer").arg(keyholder(officer));
                 command.arg("--out").arg(&approval);
-                self.run_as(officer, self.with_chain(&mut command, 0, consortium))?;
+                self.run_as(officer, self.with_chain(&mut command, version, consortium))?;
                 approvals.push(approval);
             }
         }
@@ -340,8 +358,8 @@ impl TestPkiAdmin<'_> {
         Ok(())
     }
 
-    fn admit(&self, site: &HubSite, consortium: &str) -> Result<()> {
-        let welcome = self.issue(site, consortium, 1, &request_file(site), "welcome")?;
+    fn admit(&self, site: &HubSite, consortium: &str, version: u64) -> Result<()> {
+        let welcome = self.issue(site, consortium, version, &request_file(site), "welcome")?;
         let mut finish = Hub::new(self.programs, site).command(&["enrol", "finish"]);
         run(finish.arg(&welcome), &[0])?;
         Ok(())

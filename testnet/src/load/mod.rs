@@ -10,6 +10,7 @@ mod browser;
 mod console;
 mod constituents;
 mod events;
+mod history;
 mod hostile;
 mod hubs;
 mod intelmq;
@@ -75,6 +76,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
         alerts: None,
         attachments: None,
         bridge: None,
+        history: None,
         matching: None,
         postgres: None,
         console: None,
@@ -165,6 +167,10 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
         if options.wants(BenchmarkKind::Bridge) {
             let load = (options.bridged, options.urgent);
             figures.bridge = Some(bridge::measure(&story, &runtime, &programs, directory, load)?);
+        }
+        if options.wants(BenchmarkKind::History) {
+            let measure = || history::measure(&runtime, &programs, directory, options.history);
+            figures.history = Some(story.step("Publish events, then admit a hub with history", measure)?);
         }
         if options.wants(BenchmarkKind::Matching) {
             figures.matching = Some(matching::measure(&story, &programs, directory, options.offered)?);

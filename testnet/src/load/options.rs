@@ -44,6 +44,9 @@ pub(crate) struct Options {
     /// Objects that cross the bridge.
     #[arg(long, default_value_t = 100_000)]
     pub(super) bridged: usize,
+    /// Events that a new member gets as history.
+    #[arg(long, default_value_t = 100_000)]
+    pub(super) history: usize,
     /// Values of the large offer in private matching.
     #[arg(long, default_value_t = 1_000_000)]
     pub(super) offered: usize,
@@ -84,6 +87,8 @@ pub(super) enum BenchmarkKind {
     Attachments,
     /// Throughput, memory usage and latency of transfers to another consortium.
     Bridge,
+    /// History of `--history` events for a new member, compared with publishing them; memory usage.
+    History,
     /// Private matching: an offer of `--offered` values, and 1,024 values against ten hubs.
     Matching,
     /// Searches and bulk publishing on PostgreSQL, compared with the embedded store. Needs --postgres.

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::{
-    alerts, attachments, blocklist, bridge, console, constituents, intelmq, lake, large, latency, limits, matching,
-    national, postgres, reads, throughput, transfer, withdrawal, words,
+    alerts, attachments, blocklist, bridge, console, constituents, history, intelmq, lake, large, latency, limits,
+    matching, national, postgres, reads, throughput, transfer, withdrawal, words,
 };
 
 /// What a run measured. Parts that did not run are null or empty.
@@ -23,6 +23,7 @@ pub(crate) struct BenchmarkResults {
     pub(super) alerts: Option<alerts::AlertBenchResults>,
     pub(super) attachments: Option<attachments::AttachmentBenchResults>,
     pub(super) bridge: Option<bridge::BridgeBenchResults>,
+    pub(super) history: Option<history::HistoryBenchResults>,
     pub(super) matching: Option<matching::MatchingBenchResults>,
     pub(super) postgres: Option<postgres::BackendComparison>,
     pub(super) console: Option<console::ConsoleBenchResults>,

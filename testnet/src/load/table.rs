@@ -7,6 +7,7 @@ use super::blocklist::BlockListBenchResults;
 use super::bridge::BridgeBenchResults;
 use super::console::{ConsoleBenchResults, PAGE_MS_MAX};
 use super::constituents::ConstituentBenchResults;
+use super::history::HistoryBenchResults;
 use super::intelmq::IntelMqBenchResults;
 use super::lake::LakeBenchResults;
 use super::large::LargeEventBenchResults;
@@ -31,6 +32,8 @@ const MATCH_S_MAX: f64 = 5.0;
 /// Targets for latency across a bridge, and for each bridge's memory.
 const CROSSING_MS_MAX: f64 = 15_000.0;
 const BRIDGE_MIB_MAX: f64 = 256.0;
+/// Target for the memory of each hub while history is sent.
+const HISTORY_MIB_MAX: f64 = 256.0;
 /// Targets for an offer of a million values, and for a full query against ten hubs.
 const OFFER_CPU_S_MAX: f64 = 120.0;
 const OFFER_MIB_MAX: f64 = 128.0;
@@ -58,6 +61,7 @@ pub(super) fn rows(figures: &BenchmarkResults) -> Vec<Row> {
     rows.extend(figures.alerts.iter().flat_map(alert_phases));
     rows.extend(figures.attachments.iter().flat_map(attachment));
     rows.extend(figures.bridge.iter().flat_map(bridge));
+    rows.extend(figures.history.iter().flat_map(history));
     rows.extend(figures.matching.iter().flat_map(private_matching));
     rows.extend(figures.postgres.iter().flat_map(postgres));
     rows
@@ -116,6 +120,19 @@ fn bridge(measured: &BridgeBenchResults) -> [Row; 5] {
         memory("  peak memory, receiver", measured.peak_mib[1]),
         slowest(&format!("  a publication, slowest of {samples}"), measured.publication_ms, CROSSING_MS_MAX),
         slowest(&format!("  a withdrawal, slowest of {samples}"), measured.withdrawal_ms, CROSSING_MS_MAX),
+    ]
+}
+
+fn history(measured: &HistoryBenchResults) -> [Row; 4] {
+    let memory =
+        |hub: &str, mib: u64| beside(&format!("peak memory of {hub}"), mib as f64, " MiB", HISTORY_MIB_MAX, "at most");
+    let [origin, member, newcomer] = measured.peak_mib;
+    let what = format!("history of {} events", measured.events);
+    [
+        beside(&what, measured.history_per_s, "/s", measured.published_per_s, "published and received"),
+        memory("the origin", origin),
+        memory("another member", member),
+        memory("the new member", newcomer),
     ]
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod first_light;
 pub(crate) mod fork;
 pub(crate) mod formats;
 pub(crate) mod handshake;
+pub(crate) mod history;
 pub(crate) mod large;
 pub(crate) mod matching;
 pub(crate) mod members;

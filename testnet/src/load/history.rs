@@ -1,0 +1,75 @@
+//! History: one hub publishes events, and a hub that is admitted afterwards gets them all.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use tokio::runtime::Runtime;
+
+use super::events;
+use crate::eventually::eventually;
+use crate::figures;
+use crate::founding::{self, TestPkiAdmin};
+use crate::network::Network;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
+use crate::topology::{HubSite, Topology};
+
+const ORIGIN: usize = 0;
+const MEMBER: usize = 1;
+const NEWCOMER: usize = 2;
+const DEADLINE: Duration = Duration::from_secs(1_800);
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct HistoryBenchResults {
+    pub(super) events: usize,
+    /// From the first request until the other member has stored the last event.
+    pub(super) published_per_s: f64,
+    /// From the start of the hubs under the new roster until the newcomer has stored the last event.
+    pub(super) history_per_s: f64,
+    /// Peak resident memory in that time, at the origin, the other member and the newcomer.
+    pub(super) peak_mib: [u64; 3],
+}
+
+pub(super) fn measure(
+    runtime: &Runtime,
+    programs: &Programs,
+    directory: &Path,
+    count: usize,
+) -> Result<HistoryBenchResults> {
+    let topology = Topology::create(&directory.join("history"), 3, 1)?;
+    let founders = Topology { hubs: topology.hubs[..NEWCOMER].to_vec(), ..topology.clone() };
+    let consortium = founding::found(&StepReporter::silent(), programs, &founders, None)?.consortium;
+    let mut network = Network::start(programs, &founders, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
+
+    let began = Instant::now();
+    let event = |number| events::event(number, events::KILOBYTE_ATTRIBUTES, None);
+    runtime.block_on(events::publish(&topology.hubs[ORIGIN], 0..count, event))?;
+    let published_per_s = rate_of_arrival(&topology.hubs[MEMBER], count, began)?;
+
+    let office = TestPkiAdmin { programs, topology: &topology };
+    let roster =
+        founding::admit_later(&office, &topology.hubs[NEWCOMER], &consortium, 2, &["--history-from=2020-01-01"])?;
+    // The hubs are restarted so that their peak memory is that of history. The origin learns of the roster only then.
+    network.stop(ORIGIN)?;
+    network.hub(MEMBER).import_roster(&roster)?;
+    network.stop_all()?;
+    let began = Instant::now();
+    let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
+    let history_per_s = rate_of_arrival(&topology.hubs[NEWCOMER], count, began)?;
+    let peak = |hub| network.pid(hub).and_then(figures::peak_mib).context("cannot read the memory of a hub");
+    let peak_mib = [peak(ORIGIN)?, peak(MEMBER)?, peak(NEWCOMER)?];
+    network.stop_all()?;
+    Ok(HistoryBenchResults { events: count, published_per_s, history_per_s, peak_mib })
+}
+
+/// Waits until a hub has received `count` objects, and returns the objects per second.
+fn rate_of_arrival(site: &HubSite, count: usize, began: Instant) -> Result<f64> {
+    eventually("all events", DEADLINE, || {
+        let received = figures::objects_received(site)?.unwrap_or(0);
+        ensure!(received >= count as u64, "{received} of {count} events came");
+        Ok(Some(count as f64 / began.elapsed().as_secs_f64()))
+    })
+}

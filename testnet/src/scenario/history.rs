@@ -1,0 +1,109 @@
+//! Two hubs join late: one gets the history of a group, the other that of the consortium.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use crate::consortium::Consortium;
+use crate::founding::{self, GroupPlan, TestPkiAdmin};
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
+use crate::topology::Topology;
+use crate::{audit, fixture, withdrawal};
+
+const AT: usize = 0;
+/// Joins the group `demo`, with its history.
+const PT: usize = 2;
+/// Joins no group, and gets the history of the consortium.
+const FI: usize = 3;
+const GROUP_EVENTS: u64 = 20;
+const DEADLINE: Duration = Duration::from_secs(90);
+
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::locate()?;
+    let topology = Topology::of_countries(directory, &["AT", "LU", "PT", "FI"], 1)?;
+    let founders = Topology { hubs: topology.hubs[..PT].to_vec(), ..topology.clone() };
+    let story = StepReporter::new();
+    println!("History: Portugal and Finland join after Austria has published.");
+    let group = GroupPlan { name: "demo", members: &["AT", "LU"] };
+    let id = founding::found(&story, &programs, &founders, Some(group))?.consortium;
+    let mut network = Network::start(&programs, &founders, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
+    story.step("Austria publishes", || publish_all(network.hub(AT), directory))?;
+    story.step("The officers admit both hubs, with history", || {
+        let office = TestPkiAdmin { programs: &programs, topology: &topology };
+        let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
+        founding::admit_later(&office, &topology.hubs[PT], &id, 2, &into_group)?;
+        let roster = founding::admit_later(&office, &topology.hubs[FI], &id, 3, &["--history-from=2020-01-01"])?;
+        network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
+        network.stop_all()
+    })?;
+    let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
+    story.step("TLP:GREEN arrives without a command", || {
+        receives(&mut consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
+        receives(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
+    })?;
+    story.step("The group's TLP:AMBER arrives after one approval", || {
+        story.say(&consortium.hub(AT).text(&["history"])?);
+        consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
+        receives(&mut consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
+    })?;
+    story.step("A withdrawal reaches the new holders", || {
+        let uuid = fixture::uuid_of("group-0");
+        withdrawal::withdraw(consortium.hub(AT), &uuid, "personal-data", "names a person")?;
+        consortium.drops(&uuid)
+    })?;
+    story.step("The auditor replays and lists the history", || {
+        let bundles = consortium.export("bundles")?;
+        consortium.verify(&bundles, &[])?;
+        let listed = audit::ask(&programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
+        let rows = audit::rows(&listed, &["to", "tlp"])?;
+        let counts = ["PT TLP:GREEN", "PT TLP:AMBER", "FI TLP:GREEN"]
+            .map(|wanted| rows.iter().filter(|row| row.as_str() == wanted).count() as u64);
+        ensure!(counts == [GROUP_EVENTS + 1, 1, GROUP_EVENTS + 1], "the auditor lists {rows:?}");
+        Ok(())
+    })?;
+    consortium.network.stop_all()
+}
+
+/// The name, label and publish options of each event that not both new hubs may get.
+const SPECIAL_EVENTS: [(&str, &str, &[&str]); 8] = [
+    ("everybody", "green", &[]),
+    ("group-only", "green", &["--group=demo", "--only"]),
+    ("amber", "amber", &["--group=demo"]),
+    ("strict", "amber+strict", &["--group=demo"]),
+    ("red", "red", &["--group=demo", "--to=LU"]),
+    ("named-green", "green", &["--to=LU", "--only"]),
+    ("named-amber", "amber", &["--to=LU"]),
+    ("withdrawn", "green", &["--group=demo"]),
+];
+
+fn publish_all(hub: Hub<'_>, directory: &Path) -> Result<()> {
+    let file = directory.join("events.json");
+    let events = Vec::from_iter((0..GROUP_EVENTS).map(|number| fixture::small(&format!("group-{number}")).1));
+    std::fs::write(&file, json!({ "response": events }).to_string())?;
+    hub.publish(&file, &["--group=demo"])?;
+    for (name, label, options) in SPECIAL_EVENTS {
+        std::fs::write(&file, fixture::small(name).1.to_string().replace("tlp:green", &format!("tlp:{label}")))?;
+        hub.publish(&file, options)?;
+    }
+    withdrawal::withdraw(hub, &fixture::uuid_of("withdrawn"), "error", "a mistake")
+}
+
+/// Waits until a hub has exactly `count` objects from Austria, and checks which of the special events are among them.
+fn receives(consortium: &mut Consortium<'_>, hub: usize, count: u64, special: &[&str]) -> Result<()> {
+    consortium.network.wait(hub, "its history", DEADLINE, |hub| {
+        let progress: Value = hub.ask(&["history"])?;
+        ensure!(progress["incoming"][0]["received"] == count, "its progress is {progress}");
+        Ok(Some(()))
+    })?;
+    for (name, ..) in SPECIAL_EVENTS {
+        let is_served = consortium.hub(hub).show(&fixture::uuid_of(name))?.is_some();
+        ensure!(is_served == special.contains(&name), "event `{name}` is served: {is_served}");
+    }
+    Ok(())
+}
