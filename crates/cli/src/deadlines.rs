@@ -2,7 +2,7 @@
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
-use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use serde::{Deserialize, Serialize};
 
 const DAY_S: u64 = 86_400;
@@ -10,6 +10,8 @@ const DAY_S: u64 = 86_400;
 const REMINDER_DAYS: [u64; 7] = [180, 90, 60, 30, 14, 7, 1];
 /// How often a warning is repeated after the deadline.
 const OVERDUE_REMINDER_S: u64 = 7 * DAY_S;
+/// The least time that officers get to renew a roster.
+const ROSTER_NOTICE_S_MIN: u64 = 14 * DAY_S;
 
 /// What runs out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,6 +140,13 @@ impl Deadline {
     pub fn issued_at(self, issued: UnixSeconds) -> Self {
         let last_quarter = self.at - self.at.saturating_sub(issued.0) / 4;
         Self { warn_from: self.warn_from.max(last_quarter), ..self }
+    }
+
+    /// The expiry of a roster. A short one is due after half its life.
+    pub fn of_roster(roster: &RosterBody) -> Self {
+        let usual = Self::new(DeadlineKind::Roster, "", roster.expires);
+        let notice = (usual.at.saturating_sub(roster.issued.0) / 2).max(ROSTER_NOTICE_S_MIN);
+        Self { warn_from: usual.warn_from.max(usual.at.saturating_sub(notice)), ..usual }
     }
 
     /// The deadlines in a hub's roster entry.

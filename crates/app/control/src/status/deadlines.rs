@@ -12,7 +12,7 @@ use cresset_protocol::membership::RosterChain;
 pub fn stored(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds) -> Vec<Deadline> {
     let roster = chain.effective();
     let own = roster.hub(me);
-    let mut all = vec![Deadline::new(DeadlineKind::Roster, "", roster.body().expires)];
+    let mut all = vec![Deadline::of_roster(roster.body())];
     all.extend(own.into_iter().flat_map(Deadline::of_hub));
     all.extend(revocation::next_update(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
     let Ok(files) = home.certificates() else { return all };
