@@ -9,14 +9,20 @@ pub(crate) fn ask(question: &str, yes: bool) -> Result<()> {
     if yes || std::io::stdin().is_terminal() && agrees(question) { Ok(()) } else { Err(PkiError::NotConfirmed) }
 }
 
-/// Prompts on stderr and reads a line from stdin. Returns true only for `y` or `yes`.
+/// Asks a question, and returns true only for `y` or `yes`.
 pub(crate) fn agrees(question: &str) -> bool {
-    eprint!("{question} [y/N] ");
+    let answer = read_answer(&format!("{question} [y/N]"));
+    ["y", "yes"].iter().any(|word| answer.eq_ignore_ascii_case(word))
+}
+
+/// Prompts on stderr and reads a line from stdin. The answer is empty if nothing can be read.
+pub(crate) fn read_answer(prompt: &str) -> String {
+    eprint!("{prompt} ");
     let input = std::io::stdin();
     let mut answer = String::new();
     let read = std::io::stderr().flush().and_then(|()| input.lock().read_line(&mut answer));
     if !input.is_terminal() {
         eprintln!();
     }
-    read.is_ok() && ["y", "yes"].iter().any(|word| answer.trim().eq_ignore_ascii_case(word))
+    read.map(|_| answer.trim().to_owned()).unwrap_or_default()
 }

@@ -86,6 +86,12 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     write_with_mode(path, bytes, PUBLIC)
 }
 
+/// Like [`write()`], but leaves a file with the same content untouched.
+pub(crate) fn write_if_changed(path: &Path, bytes: &[u8]) -> Result<()> {
+    let is_same = path.is_file() && read(path, bytes.len()).is_ok_and(|old| old == bytes);
+    if is_same { Ok(()) } else { write(path, bytes) }
+}
+
 /// Atomically writes a file that only the owner may read.
 pub(crate) fn write_secret(path: &Path, bytes: &[u8]) -> Result<()> {
     write_with_mode(path, bytes, SECRET)

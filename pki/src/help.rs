@@ -12,10 +12,10 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         ("Look at files", &["inspect"]),
     ],
     examples: &[
-        "cresset-pki init --role officer-1 --module /usr/lib/softhsm/libsofthsm2.so",
+        "cresset-pki init plan.toml --role officer-1 --module /usr/lib/softhsm/libsofthsm2.so",
         "cresset-pki init --role issuing --consortium consortium.id",
         "cresset-pki status",
-        "cresset-pki continue --evidence act-at.pdf act-ee.pdf",
+        "cresset-pki continue officer-1.packet --evidence act-at.pdf act-ee.pdf",
         "cresset-pki token init --module /usr/lib/softhsm/libsofthsm2.so --label cresset",
         "cresset-pki token doctor --module /usr/lib/softhsm/libsofthsm2.so --label cresset",
         "cresset-pki ceremony found --plan plan.toml --root r.toml --issuing i.toml --officer 1.toml --officer 2.toml --out public",

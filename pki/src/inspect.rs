@@ -13,6 +13,7 @@ use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::rules::check_body;
@@ -29,7 +30,6 @@ use crate::associate::inspect as associate;
 use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
 use crate::error::{PkiError, Result};
-use crate::packet::OfficerPacket;
 use crate::report::{CommandReport, InspectResult};
 use crate::roster::inspect::{endorsement, offer, proven_leaf};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
@@ -132,14 +132,35 @@ fn revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
 }
 
 fn packet(path: &Path, bytes: &[u8]) -> InspectResult {
-    let Some(packet) = OfficerPacket::from_bytes(bytes) else { return Ok(None) };
-    let mut parts = packet.decisions.iter().map(|decision| approval(path, &decision.to_bytes())).collect::<Vec<_>>();
-    if let Some(signed) = &packet.signed {
-        parts.extend([body(path, &signed.body), signature(path, &codec::encode(&signed.signature))]);
-    }
-    let mut lines = vec!["Packet of an officer".to_owned()];
-    for part in parts {
-        lines.extend(part?.into_iter().flat_map(|(_, lines)| lines).map(|line| format!("  {line}")));
+    let Some(packet) = crate::packet::parse(bytes)? else { return Ok(None) };
+    let mut lines = vec!["Packet (`cresset-pki continue` verifies its parts)".to_owned()];
+    for part in packet.parts() {
+        let describe: fn(&Path, &[u8]) -> InspectResult = match part.kind {
+            PartKind::PLAN => ceremony::plan,
+            PartKind::FOUNDING_STEP => ceremony::step,
+            // `chain` reads the file again, so it describes only the chain that counts.
+            PartKind::ROSTERS if packet.rosters() == Some(part.bytes.as_slice()) => chain,
+            PartKind::CERTIFICATE => certificate,
+            PartKind::POLICY => policy::inspect,
+            PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(&part.bytes).is_ok() => enrolment,
+            PartKind::JOIN_REQUEST => associate::request,
+            PartKind::RENEWAL => renewal,
+            PartKind::OFFICER_OFFER => offer,
+            PartKind::DECISION => approval,
+            PartKind::PROPOSAL => body,
+            PartKind::SIGNATURE => signature,
+            PartKind::WELCOME => welcome,
+            PartKind::ISSUING_REQUEST => {
+                |_, _| Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()])))
+            }
+            _ => |_, _| Ok(None),
+        };
+        let described = match describe(path, &part.bytes) {
+            Ok(Some((_, described))) => described,
+            Ok(None) => vec![format!("Unreadable part of kind {}", part.kind.0)],
+            Err(error) => vec![format!("Invalid part: {error}")],
+        };
+        lines.extend(described.iter().map(|line| format!("  {}", line.replace(char::is_control, "?"))));
     }
     Ok(Some(("packet", lines)))
 }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_cli::FileKind;
 use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{ConsortiumId, HubId};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
-use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 use cresset_protocol::signing::{EncryptionPublicKey, P384PublicKey};
 use cresset_protocol::suite::Suite;
 use serde_json::json;
@@ -70,12 +70,6 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, json))
 }
 
-pub(crate) fn welcome_file(authority: &IssuingAuthority, chain: &RosterChain, request: &[u8]) -> Result<Vec<u8>> {
-    let applicant = CertificateApplicant::read(request, &*chain.settled()?)?;
-    let certificates = authority.certify(chain, &applicant.hub, &applicant.tls_key)?;
-    Ok(welcome(chain, &applicant, certificates)?.to_bytes())
-}
-
 /// The requesting hub, the key to certify, and the key to encrypt the response to.
 pub(crate) struct CertificateApplicant {
     pub(crate) hub: HubId,
@@ -112,11 +106,21 @@ pub(crate) fn welcome(
     certificates: [Vec<u8>; 3],
 ) -> Result<WelcomeBundle> {
     let consortium = chain.founding().consortium();
-    let CertificateApplicant { hub, encryption_key, .. } = applicant;
+    encrypt_welcome(consortium, applicant.hub, &applicant.encryption_key, certificates, chain.to_file())
+}
+
+/// Like [`welcome`], without a request and with any start of the roster chain.
+pub(crate) fn encrypt_welcome(
+    consortium: ConsortiumId,
+    hub: HubId,
+    encryption_key: &EncryptionPublicKey,
+    certificates: [Vec<u8>; 3],
+    rosters: RosterFile,
+) -> Result<WelcomeBundle> {
     let key = encryption_key_id(encryption_key);
     let certificates = certificates.into_iter().map(CertificateDer).collect();
-    let content = WelcomeContent { certificates, rosters: chain.to_file() };
-    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, hub, &key);
+    let content = WelcomeContent { certificates, rosters };
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &hub, &key);
     let sealed = hpke_seal(encryption_key, &info, &[], &content.to_bytes())?;
-    Ok(WelcomeBundle { consortium, hub: *hub, key, sealed })
+    Ok(WelcomeBundle { consortium, hub, key, sealed })
 }

@@ -5,11 +5,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::signing::P384PublicKey;
 use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
 use serde_json::json;
 use sha2::{Digest, Sha256};
+use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate};
@@ -96,17 +99,11 @@ fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
     let key = requested_key(&der)?;
     check_request(&der, &key)?;
     let holder = Keyholder::open(&arguments.root)?;
-    let root_key = AuthorityKey::open(holder.store()?, ROOT_KEY)?;
-    if *root_key.public() != public_key(&root)? {
-        return Err(PkiError::WrongAuthority("root"));
-    }
     let digest = p384_spki_digest(&key).to_string();
     eprintln!("Issuing CA of `{}`, key {digest}", roster.body().name);
     consent::ask("Is this the digest that the issuing CA's holder reads to you?", arguments.yes)?;
 
-    let now = clock::now();
-    let certificate = issuing_certificate(&root_key, &key, &chain.founding().body().name, now)?;
-    check_issued(&parse(&certificate)?, &root, now)?;
+    let certificate = certify_key(&holder, &chain, &root, &key)?;
     files::write(&arguments.out, to_pem(&[&certificate])?.as_bytes())?;
     let lines = vec![
         format!("The root certifies the issuing CA's key {digest}."),
@@ -114,4 +111,21 @@ fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
         "Next: the issuing CA replaces issuing.pem with it.".to_owned(),
     ];
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
+}
+
+/// Certifies the issuing CA's key with the root's, and returns the DER certificate.
+pub(crate) fn certify_key(
+    holder: &Keyholder,
+    chain: &RosterChain,
+    root: &Certificate,
+    key: &P384PublicKey,
+) -> Result<Vec<u8>> {
+    let root_key = AuthorityKey::open(holder.store()?, ROOT_KEY)?;
+    if *root_key.public() != public_key(root)? {
+        return Err(PkiError::WrongAuthority("root"));
+    }
+    let now = clock::now();
+    let certificate = issuing_certificate(&root_key, key, &chain.founding().body().name, now)?;
+    check_issued(&parse(&certificate)?, root, now)?;
+    Ok(certificate)
 }

@@ -9,10 +9,11 @@ use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::digest::consortium_id;
+use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use cresset_protocol::membership::{RosterChain, RosterFile};
 
-use crate::error::{PkiError, Result};
+use crate::error::{PacketError, PkiError, Result};
 use crate::{clock, files};
 
 const ID_FILE_BYTES_MAX: usize = 256;
@@ -68,5 +69,10 @@ pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
 
 /// Reads a roster file without verifying it.
 pub(crate) fn read(path: &Path) -> Result<RosterFile> {
-    Ok(RosterFile::from_bytes(&files::read_as(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster])?)?)
+    let bytes = files::read_as(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster, FileKind::Packet])?;
+    if FileKind::Packet.fits(&bytes) {
+        let packet = Packet::from_bytes(&bytes).map_err(PacketError::Damaged)?;
+        return Ok(RosterFile::from_bytes(packet.rosters().ok_or(PacketError::NoRoster)?)?);
+    }
+    Ok(RosterFile::from_bytes(&bytes)?)
 }

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_crypto::Verifier;
-use cresset_protocol::membership::officer_offer::OfferBody;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
+use cresset_protocol::membership::roster::Officer;
 use serde_json::json;
 
 use crate::error::Result;
@@ -36,14 +38,22 @@ pub(crate) fn run(command: &OfficerCommand) -> Result<CommandReport> {
     let OfficerCommand::Offer(arguments) = command;
     let consortium = membership::parse_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;
-    let body = OfferBody { consortium, officer: officer::prepare(&holder)?, created: clock::now() };
-    let offer = body.clone().sign_with(officer::sign(&holder, &body.signing_bytes())?);
-    offer.check(&consortium, clock::now(), &Verifier)?;
+    let officer = officer::prepare(&holder)?;
+    let offer = sign(&holder, consortium, officer.clone())?;
     files::write(&arguments.out, &offer.to_bytes())?;
-    let mut lines = vec![format!("`{}` offers these keys for 14 days:", body.officer.role)];
-    let keys = officer_words(&body.officer);
+    let mut lines = vec![format!("`{}` offers these keys for 14 days:", officer.role)];
+    let keys = officer_words(&officer);
     lines.extend(keys.iter().map(|key| format!("  {key}")));
     lines.push(format!("  written to {}", arguments.out.display()));
     lines.push("Read the digests to the officers over a second channel; they see them before they sign.".to_owned());
-    Ok(CommandReport::new(lines, json!({ "role": body.officer.role, "keys": keys, "file": arguments.out })))
+    Ok(CommandReport::new(lines, json!({ "role": officer.role, "keys": keys, "file": arguments.out })))
+}
+
+/// Signs an offer of the holder's own keys.
+pub(crate) fn sign(holder: &Keyholder, consortium: ConsortiumId, officer: Officer) -> Result<OfficerOffer> {
+    let body = OfferBody { consortium, officer, created: clock::now() };
+    let signatures = officer::sign(holder, &body.signing_bytes())?;
+    let offer = body.sign_with(signatures);
+    offer.check(&consortium, clock::now(), &Verifier)?;
+    Ok(offer)
 }

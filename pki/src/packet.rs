@@ -1,73 +1,109 @@
-//! An officer's packet: one file with that officer's pending decisions and signed roster proposal.
-//!
-//! The packet has no signature of its own. Each part is verified exactly as if it had arrived as a separate file.
+//! Reads packets, including the officer packets of releases 0.2 and 0.3, for commands that need a single part.
 
 use std::path::Path;
 
 use cresset_cli::FileKind;
+use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::limits::{HUBS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::{ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::Approval;
-use cresset_protocol::membership::roster::RosterSignature;
+use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet, PartKind};
+use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use minicbor::{Decode, Encode};
 
-use crate::error::Result;
+use crate::error::{PacketError, Result};
 use crate::files;
 
-/// Maximum packet size: a roster proposal, its signature, and one decision per hub of a full roster.
-pub(crate) const PACKET_BYTES_MAX: usize = ROSTER_BYTES_MAX + (HUBS_MAX + 2) * STATEMENT_BYTES_MAX;
-const FORMAT: &str = "cresset officer packet 1";
+const LEGACY_FORMAT: &str = "cresset officer packet 1";
 
-#[derive(Debug, Encode, Decode)]
+/// One officer's decisions and signed proposal.
+#[derive(Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct OfficerPacket {
+struct LegacyPacket {
     #[n(0)]
     format: String,
     #[n(1)]
-    pub(crate) decisions: Vec<Approval>,
+    decisions: Vec<Approval>,
     #[n(2)]
-    pub(crate) signed: Option<SignedProposal>,
+    signed: Option<SignedProposal>,
 }
 
-/// The body of the next roster version, with one officer's signature.
-#[derive(Debug, Encode, Decode)]
+#[derive(Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct SignedProposal {
+struct SignedProposal {
     #[cbor(n(0), with = "minicbor::bytes")]
-    pub(crate) body: Vec<u8>,
+    body: Vec<u8>,
     #[n(1)]
-    pub(crate) signature: RosterSignature,
+    signature: RosterSignature,
 }
 
-impl OfficerPacket {
-    pub(crate) fn new(decisions: Vec<Approval>, signed: Option<SignedProposal>) -> Self {
-        Self { format: FORMAT.to_owned(), decisions, signed }
+/// Parses a packet of either format; `None` if the bytes are another kind of file.
+pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Packet>> {
+    if Packet::has_header(bytes) {
+        return Ok(Some(Packet::from_bytes(bytes).map_err(PacketError::Damaged)?));
     }
+    let legacy = codec::decode::<LegacyPacket>(bytes, PACKET_BYTES_MAX).ok();
+    let Some(legacy) = legacy.filter(|legacy| legacy.format == LEGACY_FORMAT) else { return Ok(None) };
+    let mut packet = Packet::default();
+    for decision in legacy.decisions {
+        packet.insert(PartKind::DECISION, decision.to_bytes());
+    }
+    if let Some(signed) = legacy.signed {
+        packet.insert(PartKind::SIGNATURE, codec::encode(&signed.signature));
+        packet.insert(PartKind::PROPOSAL, signed.body);
+    }
+    Ok(Some(packet))
+}
 
-    /// `None` if the bytes are not a packet.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        codec::decode::<Self>(bytes, PACKET_BYTES_MAX).ok().filter(|packet| packet.format == FORMAT)
-    }
-
-    /// The packet at this path; `None` if it is any other file.
-    pub(crate) fn read(path: &Path) -> Option<Self> {
-        // A pipe can be read only once, and the caller reads it again.
-        path.is_file().then(|| Self::from_bytes(&files::read(path, PACKET_BYTES_MAX).ok()?))?
-    }
+/// The packet at this path; `None` if it is any other file.
+pub(crate) fn read(path: &Path) -> Result<Option<Packet>> {
+    // A pipe can be read only once, and the caller reads it again.
+    if path.is_file() { parse(&files::read(path, PACKET_BYTES_MAX)?) } else { Ok(None) }
 }
 
 /// The body of a roster version, from its own file or from a packet.
 pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>> {
-    match OfficerPacket::read(path).and_then(|packet| packet.signed) {
-        Some(signed) => Ok(signed.body),
-        None => files::read_as(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]),
+    let Some(packet) = read(path)? else { return files::read_as(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]) };
+    let proposals: Vec<_> = packet.of_kind(PartKind::PROPOSAL).collect();
+    match proposals.as_slice() {
+        [body] => Ok(body.to_vec()),
+        others => Err(PacketError::ProposalCount(others.len()).into()),
     }
 }
 
-/// An officer's signature, from its own file or from a packet.
-pub(crate) fn read_signature(path: &Path) -> Result<RosterSignature> {
-    if let Some(signed) = OfficerPacket::read(path).and_then(|packet| packet.signed) {
-        return Ok(signed.signature);
+/// Reads signature files, and takes from packets the further signatures of `body` by the officers of `roster`.
+pub(crate) fn read_signatures(
+    paths: &[impl AsRef<Path>],
+    body: &[u8],
+    roster: &VerifiedRoster,
+) -> Result<Vec<RosterSignature>> {
+    let mut signatures: Vec<RosterSignature> = Vec::new();
+    let mut packets = Vec::new();
+    for path in paths {
+        match read(path.as_ref())? {
+            Some(packet) => packets.push(packet),
+            None => {
+                let bytes = files::read_as(path.as_ref(), STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?;
+                signatures.push(codec::decode(&bytes, STATEMENT_BYTES_MAX)?);
+            }
+        }
     }
-    Ok(codec::decode(&files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?, STATEMENT_BYTES_MAX)?)
+    let version = codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX)?.version;
+    let message = roster_signing_bytes(&roster.consortium(), version, &roster_digest(body));
+    for bytes in packets.iter().flat_map(|packet| packet.of_kind(PartKind::SIGNATURE)) {
+        let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
+        let is_new = signatures.iter().all(|known| known.role != signature.role);
+        if is_new && is_signed_by_officer(&message, &signature, roster) {
+            signatures.push(signature);
+        }
+    }
+    Ok(signatures)
+}
+
+/// Whether an officer of `roster` made this signature over `message`.
+pub(crate) fn is_signed_by_officer(message: &[u8], signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
+    let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);
+    officer.is_some_and(|officer| officer.keys.verify(&Verifier, message, &signature.signatures))
 }

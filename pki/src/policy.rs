@@ -67,6 +67,16 @@ pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>> {
     Ok(Some(bundle.digest()))
 }
 
+/// Copies the bundle that `--policy` names into the exchange folder, so that it travels in the packet with its proposal.
+pub(crate) fn copy_to_exchange(text: &str, exchange: &Path) -> Result<()> {
+    if text == NONE || !Path::new(text).is_file() {
+        return Ok(());
+    }
+    let bytes = files::read(Path::new(text), BUNDLE_BYTES_MAX)?;
+    let digest = PolicyBundle::from_bytes(&bytes)?.digest().to_string();
+    files::write_if_changed(&exchange.join(format!("{digest:.16}.bundle")), &bytes)
+}
+
 pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(bundle) = PolicyBundle::from_bytes(bytes) else { return Ok(None) };
     let mut lines = vec![

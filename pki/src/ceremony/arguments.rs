@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
+use cresset_protocol::membership::extensions::CertificateRenewal;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CeremonyCommand {
@@ -48,6 +49,9 @@ pub(crate) struct FoundArguments {
     /// Days for which roster version 0 is valid.
     #[arg(long, default_value_t = 365)]
     pub(super) days: u64,
+    /// Address at which hubs will renew their certificates, or `manual`.
+    #[arg(long, value_name = "HOST:PORT|manual")]
+    pub(super) desk: Option<CertificateRenewal>,
     /// New directory for the public files, or the directory of the interrupted ceremony.
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) out: PathBuf,

@@ -6,6 +6,7 @@
 mod arguments;
 mod folder;
 pub(crate) mod inspect;
+mod parts;
 mod plan;
 mod progress;
 mod rounds;
@@ -23,8 +24,9 @@ pub(crate) use self::arguments::CeremonyCommand;
 use self::arguments::{DraftArguments, FoundArguments, IdArguments, KeysArguments, SignArguments, VerifyArguments};
 use self::folder::{CeremonyDirectory, PAGE_FILE, PLAN_BYTES_MAX, TRANSCRIPT_FILE};
 pub(crate) use self::folder::{ID_FILE, ISSUING_FILE, ROOT_FILE, ROSTER_FILE};
+pub(crate) use self::parts::FoundingParts;
 use self::plan::{CeremonyPlan, CeremonyPlanFile};
-pub(crate) use self::plan::{ISSUING, ROOT};
+pub(crate) use self::plan::{ISSUING, NO_RENEWAL_WARNING, ROOT};
 pub(crate) use self::progress::{CeremonyProgress, finish_if_complete, progress, take_turn};
 use self::rounds::CompletedCeremony;
 use self::transcript::{TRANSCRIPT_BYTES_MAX, Transcript};
@@ -78,11 +80,17 @@ fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ceremony
         (Some(path), _) => CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
         (None, name) => {
             let name = name.clone().unwrap_or_default();
-            let terms =
-                CeremonyPlanFile { name, officers: roles.clone(), quorum: arguments.quorum, days: arguments.days };
+            let terms = CeremonyPlanFile {
+                name,
+                officers: roles.clone(),
+                quorum: arguments.quorum,
+                days: arguments.days,
+                desk: None,
+            };
             CeremonyPlan::new(&terms)?
         }
     };
+    let plan = plan.with_renewal(arguments.desk.as_ref())?;
     roles.sort_unstable();
     if plan.officers == roles { Ok(plan) } else { Err(CeremonyError::OtherOfficers.into()) }
 }
@@ -150,6 +158,7 @@ fn finish(folder: &CeremonyDirectory) -> Result<CommandReport> {
     files::write(&at(ID_FILE), format!("{consortium}\n").as_bytes())?;
     let mut lines = vec![format!("Founded {}", words::draft(&founded.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
+    lines.extend(folder.plan.renewal.is_none().then(|| format!("warning: {NO_RENEWAL_WARNING}")));
     lines.push(format!("Next: print {}, and have everybody present sign it.", at(PAGE_FILE).display()));
     lines.push(
         "Give the consortium id to every hub over a second channel; all other files are verified against it."

@@ -2,6 +2,7 @@
 
 use cresset_protocol::domain;
 use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_LIFETIME_SECONDS_MAX};
+use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::syntax::{is_name, is_role};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,8 @@ use crate::error::CeremonyError;
 
 pub(crate) const ROOT: &str = "root";
 pub(crate) const ISSUING: &str = "issuing";
+pub(crate) const NO_RENEWAL_WARNING: &str = "no issuing service is named, so hubs stop after 90 days unless somebody renews \
+    their certificates; the officers choose with `cresset-pki roster next --desk HOST:PORT` or `--desk manual`";
 
 /// The contents of `plan.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +27,8 @@ pub(super) struct CeremonyPlanFile {
     /// Validity of roster version 0 in days.
     #[serde(default = "life_days")]
     pub(super) days: u64,
+    /// The address of the issuing service, or `manual`.
+    pub(super) desk: Option<String>,
 }
 
 /// A validated plan with its original text.
@@ -34,6 +39,7 @@ pub(super) struct CeremonyPlan {
     pub(super) officers: Vec<String>,
     pub(super) quorum: u32,
     pub(super) days: u64,
+    pub(super) renewal: Option<CertificateRenewal>,
 }
 
 impl CeremonyPlan {
@@ -63,7 +69,23 @@ impl CeremonyPlan {
         if terms.days == 0 || terms.days.saturating_mul(DAY) > ROSTER_LIFETIME_SECONDS_MAX {
             return wrong("validity in days", &terms.days.to_string());
         }
-        Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days })
+        let Ok(renewal) = terms.desk.as_deref().map(str::parse::<CertificateRenewal>).transpose() else {
+            return wrong("desk (HOST:PORT or `manual`)", terms.desk.as_deref().unwrap_or_default());
+        };
+        Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days, renewal })
+    }
+
+    /// The plan with a `desk` line added. Fails if it already names another.
+    pub(super) fn with_renewal(&self, renewal: Option<&CertificateRenewal>) -> Result<Self, CeremonyError> {
+        match (&self.renewal, renewal) {
+            (None, Some(chosen)) => {
+                Self::parse(&format!("{}\ndesk = {}\n", self.text.trim_end(), toml::Value::from(chosen.to_string())))
+            }
+            (Some(planned), Some(chosen)) if planned != chosen => {
+                Err(CeremonyError::Term { what: "desk (--desk names another)", value: planned.to_string() })
+            }
+            _ => Ok(self.clone()),
+        }
     }
 
     pub(super) fn new(terms: &CeremonyPlanFile) -> Result<Self, CeremonyError> {
@@ -104,6 +126,7 @@ mod tests {
             ("name = \"Test\"\nofficers = [\"a\", \"b\"]\nquorum = 1", "quorum"),
             ("name = \"Test\"\nofficers = [\"a\", \"b\"]\nquorum = 3", "quorum"),
             ("name = \"Test\"\nofficers = [\"a\"]\ndays = 401", "validity"),
+            ("name = \"Test\"\nofficers = [\"a\"]\ndesk = \"later\"", "desk"),
             ("name = \"Test\"\nofficers = [\"a\"]\npin = \"1\"", "plan"),
         ] {
             let error = CeremonyPlan::parse(text).unwrap_err().to_string();

@@ -1,6 +1,6 @@
 //! Ceremony support for `init`, `continue` and `status`: finds whose turn it is and runs the user's steps.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cresset_protocol::ids::ConsortiumId;
 
@@ -17,6 +17,8 @@ pub(crate) struct CeremonyProgress {
     pub(crate) waiting: Option<(&'static str, Vec<String>)>,
     /// Whether the key holders in `waiting` have yet to create their keys.
     pub(crate) is_first_step: bool,
+    /// Whether the plan says how certificates are renewed.
+    pub(crate) has_renewal: bool,
 }
 
 /// `None` if the folder holds no plan.
@@ -24,18 +26,22 @@ pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>> {
     Ok(open(path)?.map(|folder| CeremonyProgress {
         waiting: folder.waiting().map(|(round, roles)| (round.words(), roles)),
         is_first_step: folder.waiting().is_some_and(|(round, _)| round < CeremonyRound::Signature),
+        has_renewal: folder.plan.renewal.is_some(),
         name: folder.plan.name,
     }))
 }
 
-/// Runs all due steps of this role and returns the new files. Existing steps are checked against the holder's keys. The root and
+/// Runs all due steps of this role and describes them. Existing steps are checked against the holder's keys. The root and
 /// each signing officer save the consortium id that they were shown.
-pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<PathBuf>> {
+pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<String>> {
     // A key holder who arrives after the founding, for example with a new token, has no steps to run.
     let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
-    let rounds = [CeremonyRound::Keys, CeremonyRound::Draft, CeremonyRound::Signature];
-    let mut added: Vec<_> =
-        rounds.map(|round| folder.step_path(role, round)).into_iter().filter(|p| !p.exists()).collect();
+    let mut added = vec![
+        (CeremonyRound::Keys, "Created your keys."),
+        (CeremonyRound::Draft, "Certified the issuing CA, and wrote version 0."),
+        (CeremonyRound::Signature, "Signed version 0."),
+    ];
+    added.retain(|(round, _)| !folder.step_path(role, *round).exists());
     let has_reached = |round| folder.waiting().is_none_or(|(waiting, _)| waiting >= round);
     match role {
         ISSUING => {
@@ -65,8 +71,8 @@ pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<V
         }
         _ => {}
     }
-    added.retain(|path| path.exists());
-    Ok(added)
+    added.retain(|(round, _)| folder.step_path(role, *round).exists());
+    Ok(added.into_iter().map(|(_, text)| text.to_owned()).collect())
 }
 
 /// Writes the consortium's public files once all steps are there, and returns whether it did. Fails for another consortium id.

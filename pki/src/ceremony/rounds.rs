@@ -7,6 +7,7 @@ use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion, UnixSecon
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest};
+use cresset_protocol::membership::extensions::RosterExtensions;
 use cresset_protocol::membership::roster::{Officer, RosterBody, RosterSignature, SignedRoster, VersionRange};
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::signing::P384PublicKey;
@@ -60,6 +61,13 @@ impl CeremonyKeys {
         Ok(Self { plan, head: head_after(&start, &round), officers: seats, issuing: key })
     }
 
+    /// Encodes version 0 together with the plan's choice of renewal.
+    pub(super) fn encode(&self, body: &RosterBody) -> Result<Vec<u8>, CeremonyError> {
+        let mut extensions = RosterExtensions::default();
+        extensions.renewal.clone_from(&self.plan.renewal);
+        Ok(extensions.append_to(&codec::encode(body))?)
+    }
+
     /// Builds roster version 0 from the plan and keys.
     pub(super) fn body(&self, root: &[u8], nonce: [u8; 32], issued: UnixSeconds) -> RosterBody {
         RosterBody {
@@ -109,7 +117,7 @@ impl CeremonyDraft {
         }
         let body: RosterBody = codec::decode(&bytes, ROSTER_BYTES_MAX)?;
         check_body(&body)?;
-        if codec::encode(&seated.body(&root.0, body.nonce, body.issued)) != bytes {
+        if seated.encode(&seated.body(&root.0, body.nonce, body.issued))? != bytes {
             return Err(CeremonyError::NotAsPlanned);
         }
         Ok(Self { head: head_after(&seated.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use cresset_crypto::random_bytes;
-use cresset_protocol::codec;
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_token::KeyName;
@@ -52,7 +51,7 @@ pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<Pa
         let act = CeremonyAction::Draft {
             root: CertificateDer(root),
             issuing: CertificateDer(issuing),
-            body: codec::encode(&body),
+            body: seated.encode(&body)?,
         };
         let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(seated.head, ROOT, act))?;
         CeremonyDraft::check(&seated, &step)?;
@@ -126,7 +125,7 @@ mod tests {
             let act = CeremonyAction::Draft {
                 root: CertificateDer(certificate.clone()),
                 issuing,
-                body: codec::encode(&body),
+                body: seated.encode(&body).unwrap(),
             };
             let step = sign_as_authority(&root, ROOT_KEY, &StepBody::new(seated.head, ROOT, act)).unwrap();
             CeremonyDraft::check(&seated, &step).err()

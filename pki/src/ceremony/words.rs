@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::extensions::RosterExtensions;
 use cresset_protocol::membership::roster::Officer;
 use cresset_protocol::membership::spoken::spoken_groups;
 use data_encoding::HEXLOWER;
@@ -22,6 +23,7 @@ const GROUPS_PER_LINE: usize = 4;
 pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
     let body = &draft.body;
     let consortium = draft.consortium();
+    let renewal = RosterExtensions::of(&draft.bytes).renewal;
     let mut lines = vec![
         format!("`{}`", body.name),
         format!("  consortium id  {consortium}"),
@@ -29,6 +31,7 @@ pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
         format!("  issuing CA     {}", HEXLOWER.encode(&Sha256::digest(&draft.issuing))),
         format!("  issued         {}", clock::words(body.issued)),
         format!("  expires        {}", clock::words(body.expires)),
+        format!("  desk           {}", renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
         format!("  quorum         {} of {} officers", body.quorum, body.officers.len()),
     ];
     lines.extend(body.officers.iter().map(|officer| format!("    {}", seat(officer))));

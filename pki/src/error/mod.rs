@@ -1,6 +1,7 @@
 //! Errors, with their hints and the exit codes shared by all Cresset programs.
 
 mod ceremony;
+mod packet;
 
 use std::path::PathBuf;
 
@@ -31,6 +32,7 @@ use cresset_token::KeyStoreError;
 use thiserror::Error;
 
 pub(crate) use self::ceremony::CeremonyError;
+pub(crate) use self::packet::PacketError;
 use crate::certificate::CertificateError;
 
 const FAILURE: u8 = 1;
@@ -59,6 +61,10 @@ pub(crate) enum PkiError {
     IdFromExchange,
     #[error("cannot use the roster `{path}`")]
     UnusableRoster { path: PathBuf, source: Box<PkiError> },
+    #[error("cannot use {path}, so nothing was changed")]
+    UnusableFile { path: String, source: Box<PkiError> },
+    #[error(transparent)]
+    Packet(#[from] PacketError),
     #[error("a quorum has signed two different rosters of one version: {first} and {second}")]
     SignedTwins { first: RosterDigest, second: RosterDigest },
     #[error("the two PINs differ; the token was not changed")]
@@ -239,7 +245,9 @@ impl PkiError {
             Self::IdFromExchange | Self::NoChange | Self::NoWorkdir | Self::ForeignWorkdir | Self::OtherWorkdir(_) => {
                 USAGE
             }
-            Self::UnusableRoster { source, .. } => source.exit_code(),
+            Self::UnusableRoster { source, .. } | Self::UnusableFile { source, .. } => source.exit_code(),
+            Self::Packet(PacketError::NoConsortium) => USAGE,
+            Self::Packet(PacketError::NoRoster | PacketError::NoPlan | PacketError::NoRequest { .. }) => NOT_FOUND,
             Self::Token(_) | Self::InOffice { .. } | Self::PinsDiffer | Self::LabelTaken(_) => TOKEN,
             Self::Ceremony(CeremonyError::Plan(_) | CeremonyError::Term { .. } | CeremonyError::OtherOfficers) => USAGE,
             Self::Ceremony(CeremonyError::Missing { .. }) => NOT_FOUND,
@@ -309,10 +317,14 @@ impl PkiError {
                 Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")
             }
             Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
-            Self::RosterExpired(_) => Some("renew it first: `cresset-pki roster next --renew`, `sign`, `assemble`"),
+            Self::RosterExpired(_) => Some(
+                "get the newest packet from an officer; if there is none, their `cresset-pki continue` renews the roster",
+            ),
             Self::Exists { .. } => Some("choose a new path; nothing is overwritten"),
             Self::InOffice { .. } => Some("use a separate token and directory for each consortium"),
             Self::Ceremony(error) => error.hint(),
+            Self::Packet(error) => Some(error.hint()),
+            Self::UnusableFile { source, .. } => source.hint(),
             Self::Enrolment(EnrolmentError::Expired) | Self::Renewal(RenewalError::Overtaken) => {
                 Some("ask the hub for a new request")
             }

@@ -20,7 +20,7 @@ use crate::{clock, files, membership, packet};
 pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
     let mut chain = membership::load(&arguments.chain)?;
     let body = packet::read_body(&arguments.body)?;
-    let signatures = arguments.signature.iter().map(|path| packet::read_signature(path)).collect::<Result<_, _>>()?;
+    let signatures = packet::read_signatures(&arguments.signature, &body, &chain.effective())?;
     let rescue = read_rescue(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
     let signed = SignedRoster { rescue, ..SignedRoster::new(body, signatures) };
     let newest = match chain.accept(&signed, clock::now(), &Verifier)? {

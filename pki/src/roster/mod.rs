@@ -37,7 +37,13 @@ use crate::report::CommandReport;
 /// `exchange` is the exchange folder of the working directory, if there is one.
 pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport> {
     match command {
-        RosterCommand::Next(arguments) => next::run(arguments),
+        RosterCommand::Next(arguments) => {
+            let report = next::run(arguments)?;
+            if let (Some(bundle), Some(exchange)) = (&arguments.policy, exchange) {
+                crate::policy::copy_to_exchange(bundle, exchange)?;
+            }
+            Ok(report)
+        }
         RosterCommand::Sign(arguments) => sign::run(arguments),
         RosterCommand::Assemble(arguments) => assemble::run(arguments),
         RosterCommand::Show(arguments) => show::show(arguments, exchange),

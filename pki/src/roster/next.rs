@@ -1,5 +1,7 @@
 //! Makes the unsigned body of the next version.
 
+use std::collections::BTreeSet;
+
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -9,6 +11,7 @@ use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
 use cresset_protocol::membership::roster::{HubStatus, RosterBody, VersionRange};
@@ -24,9 +27,8 @@ use crate::applicant::Applicant;
 use crate::clock::{self, DAY};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
-use crate::packet::OfficerPacket;
 use crate::report::CommandReport;
-use crate::{files, membership, policy};
+use crate::{files, membership, packet, policy};
 
 /// Drafts the next roster version with unchanged content, valid from now for `days`.
 pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
@@ -95,16 +97,19 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
 
 fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     let mut approvals = Vec::new();
-    let mut packed = Vec::new();
+    let mut packed = BTreeSet::new();
     for path in &arguments.approval {
-        match OfficerPacket::read(path) {
-            Some(packet) => packed.extend(packet.decisions),
+        match packet::read(path)? {
+            Some(packet) => packed.extend(packet.of_kind(PartKind::DECISION).map(<[u8]>::to_vec)),
             None => {
                 let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
                 approvals.push(Approval::from_bytes(&bytes)?);
             }
         }
     }
+    // A packet also holds the decisions of other officers, which may have been given as files too.
+    let mut packed = packed.iter().map(|bytes| Approval::from_bytes(bytes)).collect::<Result<Vec<_>, _>>()?;
+    packed.retain(|decision| !approvals.contains(decision));
     let now = clock::now();
     let mut used = 0;
     for path in &arguments.request {

@@ -29,8 +29,12 @@ impl Workdir {
             return self.refresh(inner);
         }
         let has_roster = matches.try_contains_id("roster").unwrap_or(false);
-        if has_roster && matches.value_source("roster") == Some(ValueSource::DefaultValue) {
-            self.chain()?;
+        if has_roster
+            && matches.value_source("roster") == Some(ValueSource::DefaultValue)
+            && let Some(id) = super::consortium()?
+            && let Some(chain) = self.stored_chain(&id)?
+        {
+            super::remember(&chain)?;
         }
         Ok(())
     }

@@ -1,19 +1,18 @@
 //! Collects expiry dates from the key holder's files.
 
-use std::path::Path;
-
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::VerifiedRoster;
-use sha2::{Digest, Sha256};
-use x509_cert::der::Encode;
 
 use super::Workdir;
-use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{check_issued, not_after, parse_crl, parse_pem};
+use super::certificates::{HUB_RENEWAL_DAYS, ISSUING_RENEWAL_DAYS};
+use super::state::{ConsortiumState, ROSTER_RENEWAL_DAYS};
+use crate::authority::HUB_DAYS;
+use crate::ceremony::ISSUING;
+use crate::certificate::{not_after, parse_crl};
 use crate::clock::DAY;
-use crate::error::Result;
-use crate::issuing::{self, PEM_BYTES_MAX};
+use crate::issuing::PEM_BYTES_MAX;
 use crate::{clock, crl, files};
+
+const ISSUING_CONTINUES: &str = "the issuing CA runs `cresset-pki continue`";
 
 /// Something that needs action by a date.
 pub(super) struct ExpiryReminder {
@@ -40,12 +39,13 @@ impl ExpiryReminder {
 }
 
 /// Returns all expiry reminders, earliest first.
-pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<ExpiryReminder>> {
+pub(super) fn all(workdir: &Workdir, state: &ConsortiumState) -> Vec<ExpiryReminder> {
+    let roster = state.roster();
     let mut all = Vec::new();
     let mut add = |at, notice_days, what: String, remedy: &str| {
         all.push(ExpiryReminder { at, what, remedy: remedy.to_owned(), notice_days });
     };
-    add(roster.body().expires, 30, "the roster".to_owned(), "an officer runs `cresset-pki roster next --renew`");
+    add(roster.body().expires, ROSTER_RENEWAL_DAYS, "the roster".to_owned(), "an officer runs `cresset-pki continue`");
     for hub in roster.active_hubs() {
         let domain = &hub.domain;
         if let Some(at) = hub.vet_again {
@@ -55,34 +55,61 @@ pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<Expi
         if let [_, .., last] = hub.encryption_keys.as_slice() {
             add(last.active_from, 30, format!("supply of encryption keys of {domain}"), "the hub runs `cresset renew`");
         }
-        // Only the issuing CA's directory has a record of issued certificates.
-        if let Some(at) = issuing::registered(Path::new("."), &hub.id)?.iter().map(not_after).max() {
-            add(at, 30, format!("certificate of {domain}"), "the hub runs `cresset renew --certificate-only`");
+        if let Some(at) = state.certificates.of_hub(hub).map(not_after) {
+            // Only the issuing CA's register is sure to have the newest certificate.
+            let known = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
+            add(at, HUB_RENEWAL_DAYS, format!("certificate of {domain}{known}"), ISSUING_CONTINUES);
         }
     }
     for associate in &roster.body().associates {
         add(associate.vet_again, 30, format!("vetting of {}", associate.name), "it must apply again");
     }
 
-    // The exchange directory is untrusted, so use only certificates that chain to the roster's root.
-    let read = |name: &str| files::read(&workdir.exchange.join(name), PEM_BYTES_MAX).ok();
-    let is_ours = |der: Vec<u8>| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate;
-    let root = read(ROOT_FILE).and_then(|pem| parse_pem(&pem).ok()).filter(|root| root.to_der().is_ok_and(is_ours));
-    if let Some(root) = root {
-        add(not_after(&root), 365, "certificate of the root".to_owned(), "found a new consortium");
-        let issuing = read(ISSUING_FILE).and_then(|pem| parse_pem(&pem).ok());
-        // Checked at a time when it was valid, so that an expired one is still listed.
-        let last_valid = |issuing| UnixSeconds(clock::now().0.min(not_after(issuing).0.saturating_sub(1)));
-        if let Some(issuing) = issuing.as_ref().filter(|one| check_issued(one, &root, last_valid(one)).is_ok()) {
-            let remedy = "the issuing CA runs `cresset-pki issuing request`";
-            add(not_after(issuing), 365, "certificate of the issuing CA".to_owned(), remedy);
-            let list = read(crl::FILE).and_then(|pem| parse_crl(&pem, issuing).ok());
-            if let Some(until) = list.and_then(|list| list.tbs_cert_list.next_update) {
-                let at = UnixSeconds(until.to_unix_duration().as_secs());
-                add(at, 2, "the revocation list".to_owned(), "the issuing CA runs `cresset-pki crl`");
-            }
+    if let Some(root) = &state.certificates.root {
+        add(not_after(root), 365, "certificate of the root".to_owned(), "replace the root");
+    }
+    if let Some(issuing) = &state.certificates.issuing {
+        add(not_after(issuing), ISSUING_RENEWAL_DAYS, "certificate of the issuing CA".to_owned(), ISSUING_CONTINUES);
+        let pem = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX).ok();
+        let list = pem.and_then(|pem| parse_crl(&pem, issuing).ok());
+        if let Some(until) = list.and_then(|list| list.tbs_cert_list.next_update) {
+            let at = UnixSeconds(until.to_unix_duration().as_secs());
+            add(at, 2, "the revocation list".to_owned(), "the issuing CA runs `cresset-pki crl`");
         }
     }
     all.sort_by_key(|expiry| expiry.at);
-    Ok(all)
+    all
+}
+
+/// Names the certificates whose dates this key holder does not know.
+pub(super) fn unknown(state: &ConsortiumState) -> Vec<String> {
+    let roster = state.roster();
+    let known = &state.certificates;
+    let hubs = roster.active_hubs().map(|hub| (hub.domain.as_str(), known.of_hub(hub)));
+    let all = hubs.chain([("the issuing CA", known.issuing.as_ref()), ("the root", known.root.as_ref())]);
+    all.filter(|(_, certificate)| certificate.is_none()).map(|(name, _)| format!("certificate of {name}")).collect()
+}
+
+/// A warning for each date that is due, and one for the hubs whose certificates may be due without this holder knowing.
+pub(super) fn warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String> {
+    let now = clock::now();
+    let describe = |one: ExpiryReminder| {
+        let verb = if one.at < now { "ended" } else { "ends" };
+        format!("{} {verb} on {}: {}", one.what, clock::date(one.at), one.remedy)
+    };
+    let mut warnings: Vec<_> = all(workdir, state).into_iter().filter(|one| one.is_due(now)).map(describe).collect();
+    // A hub's first certificate is no older than its admission.
+    let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * DAY);
+    let earlier = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last();
+    let roster = state.roster();
+    let established = roster.active_hubs().filter(|hub| earlier.is_some_and(|old| old.hub(&hub.id).is_some()));
+    let unknown = established.filter(|hub| state.certificates.of_hub(hub).is_none());
+    let domains: Vec<_> = unknown.map(|hub| hub.domain.as_str()).collect();
+    if !domains.is_empty() && !workdir.is_authority() {
+        let domains = domains.join(", ");
+        warnings.push(format!(
+            "certificate dates are unknown and may have passed for {domains}: ask the issuing CA for its packet"
+        ));
+    }
+    warnings
 }

@@ -1,24 +1,35 @@
 //! `cresset-pki init`: makes the current directory a working directory, prepares the token, and joins a ceremony that has begun.
 
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::syntax::is_role;
 use cresset_token::{KeyStoreError, Pin, check_init_token};
 use toml::{Table, Value};
 
+use super::inbox::Inbox;
+use super::merge::MergedInput;
+use super::open_items::PendingOffer;
+use super::outcome::Outcome;
+use super::state::ConsortiumState;
 use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, steps};
 use crate::error::{PkiError, Result};
+use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::token::{self, NewToken};
-use crate::{ceremony, files};
+use crate::{consent, files, offer, officer, roster};
 
 /// Wrapped ML-DSA keys, for a token that has no ML-DSA.
 const SOFTWARE_KEYS: &str = "software-keys";
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArguments {
+    /// The packet that you were given, or plan.toml if you are the first in a founding.
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
     /// Your role: an officer's role such as `officer-1`, or `issuing`, or `root`.
     #[arg(long)]
     role: String,
@@ -42,6 +53,9 @@ pub(crate) struct InitArguments {
     /// Id of a consortium that exists, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
     consortium: Option<String>,
+    /// Address at which hubs will renew their certificates, or `manual`; for a plan that has no `desk`.
+    #[arg(long, value_name = "HOST:PORT|manual")]
+    desk: Option<CertificateRenewal>,
 }
 
 pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
@@ -52,16 +66,31 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     if let Some(other) = Workdir::find()?.filter(|other| other.role != workdir.role) {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
-    let id = arguments.consortium.as_deref().map(|text| workdir.parse_trusted_id(text)).transpose()?;
     let config = holder_config(arguments, &workdir)?;
     create_exchange(&workdir.exchange)?;
-    // A wrong plan is reported before the token is touched.
-    ceremony::progress(&workdir.exchange)?;
+    // A wrong plan or packet is reported before the token is touched.
+    let inbox = Inbox::read(&workdir, &arguments.files)?;
+    let mut input = MergedInput::verify(&workdir, inbox, arguments.consortium.as_deref())?;
+    let has_files = !arguments.files.is_empty();
+    if has_files && input.state.is_none() && input.founding.excludes(&workdir.role) {
+        return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
+    }
+    match &arguments.desk {
+        Some(renewal) => input.founding.choose_renewal(renewal)?,
+        None if input.founding.can_choose_renewal() && may_ask(arguments) => {
+            let answer = consent::read_answer("Where will hubs renew their certificates? [HOST:PORT, or manual]");
+            let renewal = answer
+                .parse::<CertificateRenewal>()
+                .map_err(|_| PkiError::bad_value("desk (HOST:PORT or `manual`)", &answer))?;
+            input.founding.choose_renewal(&renewal)?;
+        }
+        None => {}
+    }
 
-    let mut done = Vec::new();
+    let mut outcome = Outcome::default();
     let pin = match &config {
         Some(config) => {
-            let pin = prepare_token(arguments, &mut done)?;
+            let pin = prepare_token(arguments, &mut outcome.done)?;
             files::write_secret(Path::new(HOLDER_FILE), config.as_bytes())?;
             pin
         }
@@ -71,11 +100,40 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     if !workdir.is_authority() && holder.role()? != workdir.role {
         return Err(PkiError::OtherWorkdir(format!("`{}`", holder.role()?)));
     }
-    id.as_ref().map(super::confirm_consortium).transpose()?;
     files::write_secret(Path::new(SETTINGS_FILE), to_toml(&workdir)?.as_bytes())?;
-    done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
-    steps::found(&workdir, &holder, &mut done)?;
-    steps::report(&workdir, done)
+    outcome.done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
+    let state = steps::accept(&workdir, &holder, input, &mut outcome)?;
+    if let Some(mut state) = state.filter(|_| has_files && !workdir.is_authority()) {
+        offer_keys(&holder, &mut state, &mut outcome.done)?;
+        state.save(&workdir)?;
+    }
+    steps::add_remaining_tasks(&workdir, &mut outcome)?;
+    Ok(outcome.report(&workdir.packet_path()))
+}
+
+/// A command line that needed no input in earlier releases must not wait for any, even if its script runs at a terminal.
+fn may_ask(arguments: &InitArguments) -> bool {
+    let asks_for_pin = arguments.module.is_some() && arguments.new.pin_file.is_none();
+    std::io::stdin().is_terminal() && (asks_for_pin || !arguments.files.is_empty())
+}
+
+/// Creates the keys of an officer who arrives after the founding, and offers them to the others.
+fn offer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<String>) -> Result<()> {
+    if !SigningJournal::open(&holder.directory)?.is_empty() {
+        return Ok(());
+    }
+    let officer = officer::prepare(holder)?;
+    let current = state.roster();
+    if current.body().officers.iter().any(|listed| listed.keys == officer.keys) {
+        return Ok(());
+    }
+    done.push("Your packet offers these keys for 14 days. Read the digests to the officers by telephone:".to_owned());
+    done.extend(roster::officer_words(&officer).iter().map(|key| format!("  {key}")));
+    if state.pending.offers.iter().all(|known| known.officer != officer) {
+        let bytes = offer::sign(holder, current.consortium(), officer.clone())?.to_bytes();
+        state.pending.offers.push(PendingOffer { bytes, officer });
+    }
+    Ok(())
 }
 
 /// The text of a new `holder.toml`, or `None` to keep the existing file.

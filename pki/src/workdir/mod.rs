@@ -6,16 +6,26 @@
 //! | `holder.toml` | the key store |
 //! | `consortium.id` | the id that the holder confirmed; it is never taken from the exchange folder |
 //! | `roster.cbor` | the newest verified chain |
+//! | `exchange/ROLE.packet` | all open work that the holder knows of; verified again on each use |
 //!
 //! The exchange directory is shared or passed around, and nothing in it is trusted.
 
+mod authority_steps;
+mod certificates;
 pub(crate) mod defaults;
 mod expiry;
+mod inbox;
 pub(crate) mod init;
+mod merge;
 mod officer_steps;
+mod open_items;
+mod outcome;
 mod pending;
+mod proposal;
+mod state;
 pub(crate) mod status;
 pub(crate) mod steps;
+mod tasks;
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -82,25 +92,36 @@ impl Workdir {
         self.exchange.join(ROSTER_FILE)
     }
 
-    /// Returns the saved chain, first updating it if the one in the exchange directory extends it. An older shared chain is
-    /// ignored.
-    fn chain(&self) -> Result<Option<RosterChain>> {
-        let Some(id) = consortium()? else { return Ok(None) };
+    /// The packet that this key holder writes.
+    fn packet_path(&self) -> PathBuf {
+        self.exchange.join(format!("{}.packet", self.role))
+    }
+
+    /// The saved chain, or the one in the exchange directory if that extends it.
+    fn stored_chain(&self, id: &ConsortiumId) -> Result<Option<RosterChain>> {
         let load = |path: &Path| {
-            let chain = path.exists().then(|| membership::verify(path, &id)).transpose();
+            let chain = path.exists().then(|| membership::verify(path, id)).transpose();
             chain.map_err(|source| PkiError::UnusableRoster { path: path.to_owned(), source: Box::new(source) })
         };
-        match (load(Path::new(ROSTER_FILE))?, load(&self.shared_roster())?) {
-            (known, None) => Ok(known),
-            (Some(known), Some(offered)) if contains(&known, &offered) => Ok(Some(known)),
-            (Some(known), Some(offered)) if !contains(&offered, &known) => Err(PkiError::OtherHistory {
-                version: known.current().version(),
-                known: known.current().digest(),
-                offered: offered.current().digest(),
-                note: ROSTER_FILE.into(),
-            }),
-            (_, Some(offered)) => remember(&offered).map(|()| Some(offered)),
+        let known = load(Path::new(ROSTER_FILE))?;
+        match load(&self.shared_roster())? {
+            Some(offered) => longer_chain(known, offered).map(Some),
+            None => Ok(known),
         }
+    }
+}
+
+/// Returns the chain that contains the other. Fails if their histories differ.
+fn longer_chain(known: Option<RosterChain>, offered: RosterChain) -> Result<RosterChain> {
+    match known {
+        Some(known) if contains(&known, &offered) => Ok(known),
+        Some(known) if !contains(&offered, &known) => Err(PkiError::OtherHistory {
+            version: known.current().version(),
+            known: known.current().digest(),
+            offered: offered.current().digest(),
+            note: ROSTER_FILE.into(),
+        }),
+        _ => Ok(offered),
     }
 }
 
@@ -110,7 +131,7 @@ fn contains(chain: &RosterChain, other: &RosterChain) -> bool {
 }
 
 fn remember(chain: &RosterChain) -> Result<()> {
-    files::write(Path::new(ROSTER_FILE), &chain.to_file().to_bytes())
+    files::write_if_changed(Path::new(ROSTER_FILE), &chain.to_file().to_bytes())
 }
 
 /// The consortium id that the holder has confirmed.
@@ -118,11 +139,8 @@ fn consortium() -> Result<Option<ConsortiumId>> {
     Path::new(ID_FILE).exists().then(|| membership::parse_id(ID_FILE)).transpose()
 }
 
-/// Saves a consortium id that the holder received out of band. Never replaces a different id.
-fn confirm_consortium(id: &ConsortiumId) -> Result<()> {
-    match consortium()? {
-        None => files::write(Path::new(ID_FILE), format!("{id}\n").as_bytes()),
-        Some(known) if known == *id => Ok(()),
-        Some(known) => Err(PkiError::OtherWorkdir(format!("consortium {known}"))),
-    }
+/// Saves a consortium id that the holder received out of band. Never replaces an id.
+fn save_consortium(id: &ConsortiumId) -> Result<()> {
+    let path = Path::new(ID_FILE);
+    if path.exists() { Ok(()) } else { files::write(path, format!("{id}\n").as_bytes()) }
 }

@@ -2,33 +2,71 @@
 
 use std::path::Path;
 
-use cresset_protocol::codec;
-use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::RosterBody;
-use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use data_encoding::HEXLOWER;
 
-use super::pending::{PendingExchangeFiles, PendingJoinRequest, PendingRosterProposal};
+use super::open_items::{PendingJoinRequest, PendingRosterProposal};
+use super::state::ConsortiumState;
+use super::tasks::tally;
+use super::{Workdir, proposal};
 use crate::error::Result;
 use crate::keyholder::Keyholder;
-use crate::packet::{OfficerPacket, SignedProposal};
+use crate::report::short_hex;
 use crate::request::OfficerDecision;
 use crate::review::EvidenceDocument;
-use crate::{clock, consent, files, officer, request, review, roster};
+use crate::{consent, files, officer, policy, request, review, roster};
 
 pub(super) struct OfficerSteps<'a> {
+    pub(super) workdir: &'a Workdir,
     pub(super) holder: &'a Keyholder,
-    pub(super) chain: &'a RosterChain,
-    pub(super) packet: &'a Path,
+    pub(super) state: &'a mut ConsortiumState,
     pub(super) done: &'a mut Vec<String>,
 }
 
 impl OfficerSteps<'_> {
+    /// Does nothing unless the holder is an officer. Saves the packet after each signature, so that a later failure cannot lose it.
+    pub(super) fn run(mut self, evidence: &[EvidenceDocument], history_days: u16) -> Result<()> {
+        if !self.is_in_office()? {
+            return Ok(());
+        }
+        self.extract_requests()?;
+        self.approve(evidence)?;
+        self.sign(history_days)
+    }
+
+    fn is_in_office(&self) -> Result<bool> {
+        let role = &self.workdir.role;
+        let roster = self.state.roster();
+        let Some(listed) = roster.body().officers.iter().find(|officer| officer.role == *role) else {
+            return Ok(false);
+        };
+        // A successor has the same role, but must wait until the roster lists the new keys.
+        let has_successor = self.state.pending.offers.iter().any(|offer| offer.officer.role == *role);
+        Ok(!has_successor || officer::keys(self.holder)? == listed.keys)
+    }
+
+    /// Puts each open request into the exchange folder as a single file, for `reject` and `roster next`.
+    fn extract_requests(&self) -> Result<()> {
+        let write = |digest: &[u8], extension: &str, bytes: &[u8]| {
+            files::write(&self.workdir.exchange.join(short_hex(digest)).with_extension(extension), bytes)
+        };
+        let pending = &self.state.pending;
+        for request in pending.requests.iter().filter(|request| request.path.is_none()) {
+            write(request.applicant.digest(), "request", &request.bytes)?;
+        }
+        for renewal in pending.renewals.iter().filter(|renewal| renewal.path.is_none() && renewal.new_keys.is_some()) {
+            write(&renewal.digest, "renewal", &renewal.bytes)?;
+        }
+        Ok(())
+    }
+
     /// Reviews each request that waits for this officer, and approves those that the officer confirms.
-    pub(super) fn approve(&mut self, pending: &mut PendingExchangeFiles, evidence: &[EvidenceDocument]) -> Result<()> {
-        let Ok(roster) = self.chain.settled() else { return Ok(()) };
+    fn approve(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
+        let Ok(roster) = self.state.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
-        for at in 0..pending.requests.len() {
-            let Some(open) = pending.requests.get_mut(at) else { break };
+        for at in 0..self.state.pending.requests.len() {
+            let Some(open) = self.state.pending.requests.get_mut(at) else { break };
             if open.rejection().is_some() || open.is_approved(&roster) || open.approved_by().contains(role) {
                 continue;
             }
@@ -38,95 +76,89 @@ impl OfficerSteps<'_> {
             if !review.is_fit {
                 self.done.push(format!("Not approved: {name} fails a check."));
             } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
-                let approval = request::sign(self.holder, self.chain, &open.applicant, OfficerDecision::approval())?;
+                let approval =
+                    request::sign(self.holder, &self.state.chain, &open.applicant, OfficerDecision::approval())?;
                 open.decisions.push(approval);
                 self.done.push(format!("Approved {name}."));
-                self.write_packet(pending)?;
+                self.state.save(self.workdir)?;
             }
         }
         Ok(())
     }
 
-    /// Prompts the officer to sign a pending roster proposal. If there is none, drafts one that admits the approved requests.
-    pub(super) fn sign(&mut self, pending: &mut PendingExchangeFiles) -> Result<()> {
+    /// Shows all open proposals, and then asks which to sign. If there is none, drafts one from what waits.
+    fn sign(&mut self, history_days: u16) -> Result<()> {
         let role = self.holder.role()?;
-        let roster = self.chain.effective();
-        if pending.proposals.iter().any(|open| open.signatures.contains_key(role) || open.has_quorum(&roster)) {
+        let roster = self.state.roster();
+        let proposals = &self.state.pending.proposals;
+        if proposals.iter().any(|open| open.signatures.contains_key(role) || open.has_quorum(&roster)) {
             return Ok(());
         }
-        let is_own = pending.proposals.is_empty();
+        let is_own = proposals.is_empty();
         if is_own {
-            let own = self.propose(&pending.requests)?;
-            pending.proposals.extend(own);
+            let Some(own) = proposal::draft(self.state, self.holder, history_days, self.done)? else { return Ok(()) };
+            self.state.pending.proposals.push(own);
         }
-        let count = pending.proposals.len();
-        if count > 0 {
-            // An ignored file may be a rejection, so show the warnings before signing.
-            pending.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        // An ignored file may be a rejection, so show the warnings before signing.
+        self.state.pending.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        self.state.pending.proposals.iter().try_for_each(|proposal| self.present(proposal))?;
+        if is_own {
+            eprintln!(
+                "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
+            );
         }
-        for proposal in &mut pending.proposals {
-            roster::present(self.chain, self.holder, &proposal.bytes, false)?;
-            for name in unapproved(&proposal.body, &roster, &pending.requests) {
-                eprintln!(
-                    "  warning: {name} is added, but this folder has no request with a quorum of approvals for it"
-                );
-            }
-            if is_own {
-                eprintln!(
-                    "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
-                );
-            }
-            if count > 1 {
-                eprintln!(
-                    "  warning: there are {count} proposals, and you can sign only one; agree on it with the others first"
-                );
-            }
-            if consent::agrees("Sign this version?") {
-                let version = proposal.body.version;
-                let digest = proposal.digest;
-                proposal
-                    .add_signature(&officer::sign_roster(self.holder, &roster.consortium(), version, digest)?, &roster);
+        let count = self.state.pending.proposals.len();
+        if count > 1 {
+            eprintln!(
+                "warning: there are {count} proposals, and you can sign only one; agree on it with the others first"
+            );
+        }
+        for proposal in &mut self.state.pending.proposals {
+            let version = proposal.body.version;
+            let digest = proposal.digest;
+            if consent::agrees(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
+                let signature = officer::sign_roster(self.holder, &roster.consortium(), version, digest)?;
+                proposal.add_signature(&signature, &roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
-                return self.write_packet(pending);
+                return self.state.save(self.workdir);
             }
-        }
-        if is_own {
-            pending.proposals.clear();
         }
         Ok(())
     }
 
-    fn propose(&mut self, requests: &[PendingJoinRequest]) -> Result<Option<PendingRosterProposal>> {
-        let Ok(roster) = self.chain.settled() else { return Ok(None) };
-        let mut body = roster::draft(self.chain, roster::LIFE_DAYS);
-        let mut is_changed = false;
-        // Admit requests one by one, so that one which needs `--exception` does not block the others.
-        for request in requests.iter().filter(|request| request.is_approved(&roster)) {
-            let mut with = body.clone();
-            request.admit(&roster, &mut with)?;
-            roster::encrypt_groups(self.chain, &mut with, self.holder)?;
-            match self.chain.check_unsigned(&roster::encode_next(self.chain, &with)?, clock::now()) {
-                Ok(_) => (body, is_changed) = (with, true),
-                Err(error) => self.done.push(format!(
-                    "Not proposed: {}: {error}. See `cresset-pki roster next --help`.",
-                    request.applicant.name()
-                )),
+    /// Shows what a proposal changes, and how that compares with the requests that the officer has.
+    fn present(&self, proposal: &PendingRosterProposal) -> Result<()> {
+        let roster = self.state.roster();
+        let pending = &self.state.pending;
+        roster::present(&self.state.chain, self.holder, &proposal.bytes, false)?;
+        for name in unapproved(&proposal.body, &roster, &pending.requests) {
+            eprintln!("  warning: {name} is added, but you have no request with a quorum of approvals for it");
+        }
+        for proposed in &proposal.body.hubs {
+            let Some(current) = roster.hub(&proposed.id) else { continue };
+            let domain = &current.domain;
+            if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.explains(current, proposed)) {
+                eprintln!("  note: {domain} must have read you this digest: {}", HEXLOWER.encode(&renewal.digest));
+            } else if proposed.authentication_key != current.authentication_key
+                || proposed.encryption_keys != current.encryption_keys
+                || proposed.tls_keys.iter().any(|key| !current.tls_keys.contains(key))
+                || proposed.logs.iter().zip(&current.logs).any(|(new, old)| new.keys.len() > old.keys.len())
+            {
+                eprintln!("  warning: {domain} gets new keys, but you have no request for exactly these");
             }
         }
-        let bytes = roster::encode_next(self.chain, &body)?;
-        let digest = roster_digest(&bytes);
-        Ok(is_changed.then(|| PendingRosterProposal { digest, bytes, body, signatures: Default::default() }))
-    }
-
-    /// Saves the officer's packet file. Called after each signature, so that a later failure cannot lose a journalled one.
-    fn write_packet(&self, pending: &PendingExchangeFiles) -> Result<()> {
-        let role = self.holder.role()?;
-        let decisions = pending.requests.iter().flat_map(|request| &request.decisions);
-        let own = decisions.filter(|(body, _)| body.role == role).map(|(_, decision)| decision.clone()).collect();
-        let signed = pending.proposals.iter().find_map(|proposal| {
-            Some(SignedProposal { signature: proposal.signatures.get(role)?.clone(), body: proposal.bytes.clone() })
-        });
-        files::write(self.packet, &codec::encode(&OfficerPacket::new(own, signed)))
+        if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {
+            eprintln!("  note: each new officer must have read you the digests of their keys");
+        }
+        if let Some(digest) = proposal.body.policy.filter(|digest| roster.body().policy != Some(*digest)) {
+            let bundle = pending.policies.get(&digest).map(|bundle| policy::inspect(Path::new(""), bundle));
+            match bundle.transpose()?.flatten() {
+                Some((_, lines)) => lines.iter().for_each(|line| eprintln!("  {line}")),
+                None => eprintln!("  warning: the policy bundle {digest} is missing; read it before you sign"),
+            }
+        }
+        eprintln!("  {}", tally("signed", &proposal.signed_by(), &roster));
+        Ok(())
     }
 }
 

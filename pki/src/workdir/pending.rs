@@ -1,224 +1,279 @@
-//! Finds pending work in the exchange directory. Every signature is verified against the roster.
+//! Finds the open work among a key holder's input. Every signature is verified against the roster.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 
-use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
+use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, RosterDigest};
-use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
-use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
+use cresset_protocol::ids::{HubId, PolicyDigest, UnixSeconds};
+use cresset_protocol::limits::{
+    ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX, HUBS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX,
+};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::approval::{Approval, ApprovalBody};
 use cresset_protocol::membership::associate::AssociateRequest;
-use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
+use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{HubEntry, RosterBody, RosterSignature};
 use cresset_protocol::membership::welcome::WelcomeBundle;
-use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::signing::P384PublicKey;
 
+use super::inbox::{Inbox, Origin, Source, printable};
+use super::open_items::{AdmittedHubRequest, PendingJoinRequest, PendingOffer, PendingRenewal, PendingRosterProposal};
 use crate::applicant::{self, Applicant};
-use crate::error::{PkiError, Result};
-use crate::packet::{OfficerPacket, PACKET_BYTES_MAX};
+use crate::error::{PacketError, PkiError, Result};
+use crate::report::short_hex;
 use crate::{clock, files};
 
 /// Maximum number of competing proposals to consider. Normally there is one.
 const PROPOSALS_MAX: usize = 8;
+/// Maximum number of open requests to join, and of renewal requests.
+const REQUESTS_MAX: usize = 2 * HUBS_MAX;
+
+type PartReader = fn(&mut PendingParts, &Source, &[u8], &RosterChain) -> Result<()>;
 
 #[derive(Default)]
-pub(super) struct PendingExchangeFiles {
+pub(super) struct PendingParts {
     /// Requests of hubs and associates that are not in the roster.
     pub(super) requests: Vec<PendingJoinRequest>,
-    /// Proposals for the next roster version.
+    /// Proposals for the next roster version, the one with most signatures first.
     pub(super) proposals: Vec<PendingRosterProposal>,
     /// Enrolment requests of hubs that are now active in the roster.
     pub(super) admitted: Vec<AdmittedHubRequest>,
-    /// Renewal requests of members.
+    /// Renewal requests of members, newest first.
     pub(super) renewals: Vec<PendingRenewal>,
-    /// Hubs for which the folder holds a welcome file.
+    pub(super) offers: Vec<PendingOffer>,
+    /// The policy bundles that the roster or a proposal names.
+    pub(super) policies: BTreeMap<PolicyDigest, Vec<u8>>,
+    /// Hubs for which there is a welcome file.
     pub(super) welcomed: BTreeSet<HubId>,
-    /// Files that were left out, and why.
+    /// Parts that were left out, and why.
     pub(super) warnings: Vec<String>,
 }
 
-pub(super) struct PendingJoinRequest {
-    pub(super) path: PathBuf,
-    pub(super) bytes: Vec<u8>,
-    pub(super) applicant: Applicant,
-    pub(super) decisions: Vec<(ApprovalBody, Approval)>,
-}
-
-pub(super) struct PendingRosterProposal {
-    pub(super) bytes: Vec<u8>,
-    pub(super) body: RosterBody,
-    pub(super) digest: RosterDigest,
-    /// The signatures so far, keyed by officer role.
-    pub(super) signatures: BTreeMap<String, RosterSignature>,
-}
-
-pub(super) struct AdmittedHubRequest {
-    pub(super) path: PathBuf,
-    pub(super) bytes: Vec<u8>,
-    pub(super) body: EnrolmentBody,
-}
-
-pub(super) struct PendingRenewal {
-    pub(super) path: PathBuf,
-    pub(super) domain: String,
-    pub(super) body: RenewalBody,
-    /// Whether it asks for keys that the roster does not list yet.
-    pub(super) has_new_keys: bool,
-}
-
-impl PendingExchangeFiles {
-    pub(super) fn read(folder: &Path, chain: &RosterChain) -> Result<Self> {
-        let roster = chain.effective();
+impl PendingParts {
+    pub(super) fn verify(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
+        // Each kind comes after those that it refers to.
+        let readers: [(PartKind, PartReader); 7] = [
+            (PartKind::JOIN_REQUEST, Self::add_request),
+            (PartKind::RENEWAL, Self::add_renewal),
+            (PartKind::OFFICER_OFFER, Self::add_offer),
+            (PartKind::DECISION, Self::add_decision),
+            (PartKind::PROPOSAL, Self::add_proposal),
+            (PartKind::SIGNATURE, Self::add_signature),
+            (PartKind::POLICY, Self::add_policy),
+        ];
         let mut pending = Self::default();
-        let mut decisions = Vec::new();
-        let mut signatures = Vec::new();
-        for path in files::list(folder, PACKET_BYTES_MAX)? {
-            let mut sort = || -> Result<()> {
-                let bytes = files::read(&path, PACKET_BYTES_MAX)?;
-                if let Some(packet) = OfficerPacket::from_bytes(&bytes) {
-                    decisions.extend(packet.decisions.into_iter().map(|decision| (path.clone(), decision)));
-                    let Some(signed) = packet.signed else { return Ok(()) };
-                    signatures.push(signed.signature);
-                    return pending.add_proposal(signed.body, chain);
+        for (kind, add) in readers {
+            for (source, bytes) in inbox.parts(kind) {
+                if let Err(error) = add(&mut pending, source, bytes, chain) {
+                    pending.warnings.extend(refuse(source, kind, bytes, error)?);
                 }
-                match FileKind::of(&bytes) {
-                    Some(FileKind::EnrolmentRequest | FileKind::AssociateRequest) => {
-                        pending.add_request(&path, bytes, chain)?
-                    }
-                    Some(FileKind::RenewalRequest) => pending.add_renewal(&path, &bytes, &roster),
-                    Some(FileKind::RosterProposal) => pending.add_proposal(bytes, chain)?,
-                    Some(FileKind::Approval) => decisions.push((path.clone(), Approval::from_bytes(&bytes)?)),
-                    Some(FileKind::RosterSignature) => signatures.push(codec::decode(&bytes, STATEMENT_BYTES_MAX)?),
-                    Some(FileKind::Welcome) => {
-                        pending.welcomed.extend(WelcomeBundle::from_bytes(&bytes).map(|one| one.hub))
-                    }
-                    _ => {}
-                }
-                Ok(())
-            };
-            if let Err(error) = sort() {
-                pending.ignore(&path, &error);
             }
         }
-        for (path, decision) in decisions {
-            if let Err(error) = pending.add_decision(decision, &roster) {
-                pending.ignore(&path, &error);
-            }
-        }
-        for proposal in &mut pending.proposals {
-            signatures.iter().for_each(|signature| proposal.add_signature(signature, &roster));
-        }
+        let welcomes = inbox.parts(PartKind::WELCOME).filter_map(|(_, bytes)| WelcomeBundle::from_bytes(bytes).ok());
+        pending.welcomed = welcomes.map(|welcome| welcome.hub).collect();
+        pending.proposals.sort_by_key(|proposal| Reverse(proposal.signatures.len()));
+        pending.drop_superseded_renewals();
         Ok(pending)
     }
 
-    fn ignore(&mut self, path: &Path, error: &PkiError) {
-        // The error may quote the file, so replace terminal control characters.
-        let reason = error.to_string().replace(char::is_control, "?");
-        self.warnings.push(format!("ignored {}: {reason}", files::shown(path)));
+    /// Adds everything that is open, except proposals that nobody has signed.
+    pub(super) fn add_to(&self, packet: &mut Packet) {
+        for request in &self.requests {
+            packet.insert(PartKind::JOIN_REQUEST, request.bytes.clone());
+            request.decisions.iter().for_each(|(_, decision)| packet.insert(PartKind::DECISION, decision.to_bytes()));
+        }
+        for proposal in self.proposals.iter().filter(|proposal| !proposal.signatures.is_empty()) {
+            packet.insert(PartKind::PROPOSAL, proposal.bytes.clone());
+            proposal.signatures.values().for_each(|one| packet.insert(PartKind::SIGNATURE, codec::encode(one)));
+        }
+        self.admitted.iter().for_each(|request| packet.insert(PartKind::JOIN_REQUEST, request.bytes.clone()));
+        self.renewals.iter().for_each(|renewal| packet.insert(PartKind::RENEWAL, renewal.bytes.clone()));
+        self.offers.iter().for_each(|offer| packet.insert(PartKind::OFFICER_OFFER, offer.bytes.clone()));
+        self.policies.values().for_each(|bundle| packet.insert(PartKind::POLICY, bundle.clone()));
     }
 
-    fn add_request(&mut self, path: &Path, bytes: Vec<u8>, chain: &RosterChain) -> Result<()> {
+    /// The listed key that the hub's newest request wants certified, and the earliest time of issue that satisfies it.
+    pub(super) fn certificate_request(&self, hub: &HubEntry) -> Option<(&P384PublicKey, UnixSeconds)> {
+        let mut renewals = self.renewals.iter().filter(|one| one.body.hub == hub.id && one.new_keys.is_none());
+        if let Some(renewal) = renewals.find(|one| one.is_certificate_only() || one.body.next_tls_key.is_some()) {
+            return Some((renewal.body.certificate_key(hub), renewal.body.created));
+        }
+        // With a second key in the roster, the hub has moved on from the key with which it joined.
+        let admitted = self.admitted.iter().find(|one| one.body.hub == hub.id && hub.tls_keys.len() == 1)?;
+        Some((&admitted.body.tls_key, admitted.body.created))
+    }
+
+    fn add_request(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        if self.requests.iter().any(|known| known.bytes == bytes) {
+            return Ok(());
+        }
         let roster = chain.effective();
         // Requests stay in the folder after the admission. They must not bring back a member that was removed since.
-        if let Ok(request) = AssociateRequest::from_bytes(&bytes) {
+        if let Ok(request) = AssociateRequest::from_bytes(bytes) {
             if chain.iter().flat_map(|old| &old.body().associates).any(|old| old.encryption == request.encryption) {
                 return Ok(());
             }
         } else {
-            let body: EnrolmentBody = codec::decode(&EnrolmentRequest::from_bytes(&bytes)?.body, ENROLMENT_BYTES_MAX)?;
+            let body: EnrolmentBody = codec::decode(&EnrolmentRequest::from_bytes(bytes)?.body, ENROLMENT_BYTES_MAX)?;
             if let Some(hub) = roster.hub(&body.hub) {
                 let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
                 let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
-                if is_listed && is_new && applicant::hub(&bytes, &roster.consortium(), clock::now()).is_ok() {
-                    self.admitted.push(AdmittedHubRequest { path: path.to_owned(), bytes, body });
+                if is_listed && is_new && applicant::hub(bytes, &roster.consortium(), clock::now()).is_ok() {
+                    self.admitted.push(AdmittedHubRequest {
+                        path: source.exchange_file(),
+                        bytes: bytes.to_vec(),
+                        body,
+                    });
                 }
                 return Ok(());
             }
         }
-        let applicant = Applicant::read(&bytes, &roster.consortium())?;
+        let applicant = Applicant::read(bytes, &roster.consortium())?;
         applicant.check_against(&roster)?;
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
-            self.requests.push(PendingJoinRequest { path: path.to_owned(), bytes, applicant, decisions: Vec::new() });
+            check_room(&self.requests, REQUESTS_MAX, "requests to join")?;
+            self.requests.push(PendingJoinRequest {
+                path: source.exchange_file(),
+                bytes: bytes.to_vec(),
+                applicant,
+                decisions: Vec::new(),
+            });
         }
         Ok(())
     }
 
-    /// Silently skips renewals that no longer authenticate: they have expired or were already applied.
-    fn add_renewal(&mut self, path: &Path, bytes: &[u8], roster: &VerifiedRoster) {
-        let Ok(request) = RenewalRequest::from_bytes(bytes) else { return };
-        let Ok(body) = request.authenticate(roster, clock::now(), &Verifier) else { return };
-        let Some(hub) = roster.hub(&body.hub) else { return };
-        let has_new_keys = asks_for_new_keys(&body, hub) && request.check(roster, clock::now(), &Verifier).is_ok();
-        self.renewals.push(PendingRenewal { path: path.to_owned(), domain: hub.domain.clone(), body, has_new_keys });
+    fn add_renewal(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let request = RenewalRequest::from_bytes(bytes)?;
+        let digest = request.digest();
+        if self.renewals.iter().any(|known| known.digest == digest) {
+            return Ok(());
+        }
+        let roster = chain.effective();
+        let body = request.authenticate(&roster, clock::now(), &Verifier)?;
+        let Some(hub) = roster.hub(&body.hub) else { return Ok(()) };
+        // A request that was already applied fails this check, and then only asks for a certificate.
+        let checked = request.check(&roster, clock::now(), &Verifier).ok();
+        let new_keys = checked.filter(|checked| asks_for_new_keys(&body, hub) && !checked.ends_newer_key(chain));
+        check_room(&self.renewals, REQUESTS_MAX, "renewal requests")?;
+        let path = source.exchange_file();
+        let domain = hub.domain.clone();
+        self.renewals.push(PendingRenewal { path, bytes: bytes.to_vec(), digest, domain, body, new_keys });
+        Ok(())
     }
 
-    fn add_proposal(&mut self, bytes: Vec<u8>, chain: &RosterChain) -> Result<()> {
-        let digest = roster_digest(&bytes);
-        let is_old = codec::decode::<RosterBody>(&bytes, ROSTER_BYTES_MAX)?.version <= chain.current().version();
+    /// Once a hub's request for new keys is in the roster, its earlier requests must not be proposed.
+    fn drop_superseded_renewals(&mut self) {
+        self.renewals
+            .sort_by_key(|renewal| Reverse((renewal.body.created, renewal.new_keys.is_some(), renewal.digest)));
+        let mut applied = BTreeSet::new();
+        self.renewals.retain(|renewal| {
+            if renewal.new_keys.is_none() && !renewal.is_certificate_only() {
+                applied.insert(renewal.body.hub);
+            }
+            renewal.new_keys.is_none() || !applied.contains(&renewal.body.hub)
+        });
+    }
+
+    fn add_offer(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let consortium = chain.founding().consortium();
+        let officer = OfficerOffer::from_bytes(bytes)?.check(&consortium, clock::now(), &Verifier)?.officer;
+        // An old offer must not bring back keys that were replaced since.
+        let was_listed = chain.iter().flat_map(|old| &old.body().officers).any(|old| old.keys == officer.keys);
+        if !was_listed && self.offers.iter().all(|known| known.officer != officer) {
+            check_room(&self.offers, OFFICERS_MAX, "offers of new officers")?;
+            self.offers.push(PendingOffer { bytes: bytes.to_vec(), officer });
+        }
+        Ok(())
+    }
+
+    fn add_decision(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let roster = chain.effective();
+        let decision = Approval::from_bytes(bytes)?;
+        let body: ApprovalBody = codec::decode(&decision.body, STATEMENT_BYTES_MAX)?;
+        if let Some(request) = self.requests.iter_mut().find(|request| *request.applicant.digest() == body.request) {
+            if !request.decisions.iter().any(|(_, known)| known.body == decision.body) {
+                request.decisions.push((decision.verify(&roster, clock::now(), &Verifier)?, decision));
+            }
+            return Ok(());
+        }
+        // Old decisions stay in the folder, and those in a packet lapse with their request.
+        let is_recent = body.issued >= roster.body().issued && !is_expired(body.issued);
+        let is_settled = source.has_any(&[PartKind::JOIN_REQUEST])
+            || self.admitted.iter().any(|admitted| admitted.body.digest() == body.request);
+        if !is_settled && (is_recent || source.origin == Origin::Argument) {
+            let role = decision.verify(&roster, clock::now(), &Verifier)?.role;
+            return Err(PacketError::NoRequest { role, digest: short_hex(&body.request) }.into());
+        }
+        Ok(())
+    }
+
+    fn add_proposal(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let digest = roster_digest(bytes);
+        let is_old = codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX)?.version <= chain.current().version();
         if is_old || self.proposals.iter().any(|other| other.digest == digest) {
             return Ok(());
         }
-        if self.proposals.len() == PROPOSALS_MAX {
-            return Err(PkiError::TooMany { what: "proposals for the next version", max: PROPOSALS_MAX });
-        }
-        let body = chain.check_unsigned(&bytes, clock::now())?;
-        self.proposals.push(PendingRosterProposal { bytes, body, digest, signatures: BTreeMap::new() });
+        check_room(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
+        let body = chain.check_unsigned(bytes, clock::now())?;
+        self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
         Ok(())
     }
 
-    fn add_decision(&mut self, decision: Approval, roster: &VerifiedRoster) -> Result<()> {
-        let about = codec::decode::<ApprovalBody>(&decision.body, STATEMENT_BYTES_MAX)?.request;
-        if let Some(request) = self.requests.iter_mut().find(|request| *request.applicant.digest() == about)
-            && !request.decisions.iter().any(|(_, known)| known.body == decision.body)
-        {
-            request.decisions.push((decision.verify(roster, clock::now(), &Verifier)?, decision));
+    fn add_signature(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
+        let roster = chain.effective();
+        if self.proposals.iter_mut().any(|open| open.add_signature(&signature, &roster)) || source.is_outdated {
+            return Ok(());
         }
-        Ok(())
-    }
-}
-
-impl PendingJoinRequest {
-    pub(super) fn approved_by(&self) -> BTreeSet<&str> {
-        let approvals = self.decisions.iter().filter(|(body, _)| body.verdict == ApprovalVerdict::Approve);
-        approvals.map(|(body, _)| body.role.as_str()).collect()
+        Err(PacketError::NoProposal(signature.role.escape_debug().to_string()).into())
     }
 
-    /// Returns an officer's rejection, if any. A single one blocks the request.
-    pub(super) fn rejection(&self) -> Option<&ApprovalBody> {
-        self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == ApprovalVerdict::Reject)
-    }
-
-    /// Whether a quorum has approved and nobody has rejected.
-    pub(super) fn is_approved(&self, roster: &VerifiedRoster) -> bool {
-        self.rejection().is_none() && self.approved_by().len() >= roster.body().quorum as usize
-    }
-
-    /// Adds the applicant to a body, after the same checks as `roster next` makes.
-    pub(super) fn admit(&self, roster: &VerifiedRoster, body: &mut RosterBody) -> Result<()> {
-        let decisions: Vec<_> = self.decisions.iter().map(|(_, decision)| decision.clone()).collect();
-        self.applicant.clone().admit(&decisions, roster, body, clock::now())?;
-        body.hubs.sort_by_key(|hub| hub.id);
+    fn add_policy(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let digest = PolicyBundle::from_bytes(bytes)?.digest();
+        let is_named = |body: &RosterBody| body.policy == Some(digest);
+        if is_named(chain.effective().body()) || self.proposals.iter().any(|proposal| is_named(&proposal.body)) {
+            self.policies.insert(digest, bytes.to_vec());
+        }
         Ok(())
     }
 }
 
-impl PendingRosterProposal {
-    /// Adds the signature if it is an officer's over this body. The directory may also hold signatures of earlier versions.
-    pub(super) fn add_signature(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) {
-        let message = roster_signing_bytes(&roster.consortium(), self.body.version, &self.digest);
-        let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);
-        if officer.is_some_and(|officer| officer.keys.verify(&Verifier, &message, &signature.signatures)) {
-            self.signatures.insert(signature.role.clone(), signature.clone());
-        }
+/// Decides what a part that failed its check means: an error, a warning, or nothing if such parts are normally left over.
+fn refuse(source: &Source, kind: PartKind, bytes: &[u8], error: PkiError) -> Result<Option<String>> {
+    let is_argument = source.origin == Origin::Argument;
+    if !source.is_single_file && (source.is_outdated || created(bytes).is_some_and(is_expired)) {
+        let warning = || format!("ignored an outdated part of {}: {}", files::shown(&source.path), printable(&error));
+        return Ok(is_argument.then(warning));
     }
+    let is_left_over = [PartKind::RENEWAL, PartKind::OFFICER_OFFER, PartKind::SIGNATURE].contains(&kind);
+    if is_left_over && !is_argument { Ok(None) } else { source.refuse(error).map(Some) }
+}
 
-    pub(super) fn has_quorum(&self, roster: &VerifiedRoster) -> bool {
-        self.signatures.len() >= roster.body().quorum as usize
+/// The unverified creation time of a request or an offer.
+fn created(bytes: &[u8]) -> Option<UnixSeconds> {
+    if let Ok(request) = RenewalRequest::from_bytes(bytes) {
+        codec::decode(&request.body, ENROLMENT_BYTES_MAX).ok().map(|body: RenewalBody| body.created)
+    } else if let Ok(request) = EnrolmentRequest::from_bytes(bytes) {
+        codec::decode(&request.body, ENROLMENT_BYTES_MAX).ok().map(|body: EnrolmentBody| body.created)
+    } else if let Ok(offer) = OfficerOffer::from_bytes(bytes) {
+        codec::decode(&offer.body, STATEMENT_BYTES_MAX).ok().map(|body: OfferBody| body.created)
+    } else {
+        AssociateRequest::from_bytes(bytes).ok().map(|request| request.created)
     }
+}
+
+fn is_expired(created: UnixSeconds) -> bool {
+    created.0.saturating_add(ENROLMENT_SECONDS_MAX) <= clock::now().0
+}
+
+fn check_room<T>(items: &[T], max: usize, what: &'static str) -> Result<()> {
+    if items.len() < max { Ok(()) } else { Err(PkiError::TooMany { what, max }) }
 }
 
 fn asks_for_new_keys(body: &RenewalBody, hub: &HubEntry) -> bool {

@@ -4,139 +4,139 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_crypto::Verifier;
-use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::SignedRoster;
-use serde_json::json;
 
+use super::inbox::Inbox;
+use super::merge::MergedInput;
 use super::officer_steps::OfficerSteps;
-use super::pending::PendingExchangeFiles;
-use super::status::{self, needs_certificate};
-use super::{HOLDER_FILE, Workdir};
-use crate::ceremony::{self, ISSUING, ROSTER_FILE};
+use super::outcome::Outcome;
+use super::state::ConsortiumState;
+use super::tasks::TaskOverview;
+use super::{HOLDER_FILE, Workdir, authority_steps};
+use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
-use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::keyholder::Keyholder;
-use crate::packet::PACKET_BYTES_MAX;
 use crate::report::CommandReport;
 use crate::review::EvidenceDocument;
-use crate::{clock, files, issue};
+use crate::{clock, files, newest};
 
 #[derive(Debug, Args)]
 pub(crate) struct ContinueArguments {
+    /// Packets or requests that you were given. Files in the exchange folder are always read.
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
     /// Designation acts that you got from the Member States. A request that names none of them is not approved.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     evidence: Vec<PathBuf>,
     /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file. Needed once, by the issuing CA.
     #[arg(long, value_name = "ID")]
     consortium: Option<String>,
+    /// Days of earlier CLEAR and GREEN objects to propose for new hubs; 0 for none.
+    #[arg(long, value_name = "DAYS", default_value_t = 90)]
+    history_days: u16,
 }
 
 pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
-    if let Some(text) = &arguments.consortium {
-        super::confirm_consortium(&workdir.parse_trusted_id(text)?)?;
-    }
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
-    let mut done = Vec::new();
-    found(&workdir, &holder, &mut done)?;
-    let Some(mut chain) = workdir.chain()? else { return report(&workdir, done) };
-
-    if workdir.role == ISSUING {
-        // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
-        crate::newest::check(&holder, &chain)?;
+    let inbox = Inbox::read(&workdir, &arguments.files)?;
+    let input = MergedInput::verify(&workdir, inbox, arguments.consortium.as_deref())?;
+    let mut outcome = Outcome::default();
+    if let Some(mut state) = accept(&workdir, &holder, input, &mut outcome)? {
+        let officer = OfficerSteps { workdir: &workdir, holder: &holder, state: &mut state, done: &mut outcome.done };
+        officer.run(&evidence, arguments.history_days)?;
+        let mut state = assemble(&workdir, state, &mut outcome)?;
+        match workdir.role.as_str() {
+            ISSUING => authority_steps::issue_due(&workdir, holder, &mut state, &mut outcome)?,
+            ROOT => authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?,
+            _ => {}
+        }
+        state.save(&workdir)?;
     }
-    let mut pending = PendingExchangeFiles::read(&workdir.exchange, &chain)?;
-    let packet = workdir.exchange.join(format!("{}.packet", workdir.role));
-    let before = files::read(&packet, PACKET_BYTES_MAX).ok();
-    if chain.effective().body().officers.iter().any(|officer| officer.role == workdir.role) {
-        let mut officer = OfficerSteps { holder: &holder, chain: &chain, packet: &packet, done: &mut done };
-        officer.approve(&mut pending, &evidence)?;
-        officer.sign(&mut pending)?;
-    }
-    if assemble(&mut chain, &pending)? {
-        let version = chain.current().version();
-        let shared = files::shown(&workdir.shared_roster());
-        done.push(format!(
-            "Version {version} is valid. Hand on {shared}; at any running hub: `cresset roster import`."
-        ));
-    } else if files::read(&packet, PACKET_BYTES_MAX).ok() != before {
-        done.push(format!("Hand on {}.", files::shown(&packet)));
-    }
-    share(&workdir)?;
-    if workdir.role == ISSUING {
-        welcome(&workdir, &chain, &mut done)?;
-    }
-    report(&workdir, done)
+    add_remaining_tasks(&workdir, &mut outcome)?;
+    Ok(outcome.report(&workdir.packet_path()))
 }
 
-/// Runs the holder's steps of the founding ceremony. Once a consortium id is confirmed, it only finishes that consortium's files.
-pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String>) -> Result<()> {
+/// Stores verified input, runs the holder's founding steps and writes the packet. Returns `None` while there is no roster.
+pub(super) fn accept(
+    workdir: &Workdir,
+    holder: &Keyholder,
+    mut input: MergedInput,
+    outcome: &mut Outcome,
+) -> Result<Option<ConsortiumState>> {
+    if let Some(state) = input.state.as_ref().filter(|_| workdir.role == ISSUING) {
+        // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
+        newest::check(holder, &state.chain)?;
+    }
+    input.store(workdir)?;
+    outcome.warnings.append(&mut input.warnings);
+    // Whoever has confirmed a consortium id takes part in no other founding.
     if super::consortium()?.is_none() {
-        let added = ceremony::take_turn(&workdir.exchange, &workdir.role, holder)?;
-        done.extend(added.iter().map(|path| format!("Hand on {}.", files::shown(path))));
+        outcome.done.extend(ceremony::take_turn(&workdir.exchange, &workdir.role, holder)?);
     }
-    let Some(id) = super::consortium()? else { return Ok(()) };
-    // Save the shared chain first, because finishing overwrites it with version 0.
-    workdir.chain()?;
-    if ceremony::finish_if_complete(&workdir.exchange, &id)? {
-        done.push(format!("Founded consortium {id}. Print summary.txt, and have everybody sign it by hand."));
+    if let Some(id) = super::consortium()?
+        && ceremony::finish_if_complete(&workdir.exchange, &id)?
+        && input.state.is_none()
+    {
+        let summary = files::shown(&workdir.exchange.join("summary.txt"));
+        outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
+        if workdir.role != ISSUING {
+            outcome.add_reader(ISSUING, "cresset-pki continue PACKET --consortium ID");
+        }
+        input = MergedInput::load(workdir)?;
     }
+    if let Some(state) = &input.state {
+        state.save(workdir)?;
+    } else {
+        let packet = FoundingParts::read(&workdir.exchange)?.to_packet();
+        if packet.parts().next().is_some() {
+            files::write_if_changed(&workdir.packet_path(), &packet.to_bytes())?;
+        }
+    }
+    Ok(input.state)
+}
+
+/// Completes the outcome with what still waits, and with the key holders who need the packet for it.
+pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut Outcome) -> Result<()> {
+    let overview = TaskOverview::of(workdir, &MergedInput::load(workdir)?)?;
+    match &overview.reader {
+        Some(role) if overview.needs_init => {
+            outcome.add_reader(role, &format!("cresset-pki init PACKET --role {role} --module FILE"));
+        }
+        Some(role) => outcome.add_holder(role),
+        None => {}
+    }
+    outcome.overview = overview;
     Ok(())
 }
 
-/// Reports completed and pending steps.
-pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<CommandReport> {
-    let outlook = status::TaskOverview::of(workdir, workdir.chain()?.as_ref())?;
-    let json = json!({ "done": done, "waiting": outlook.waiting, "warnings": outlook.warnings, "next": outlook.next });
-    Ok(CommandReport::new([done, outlook.lines()].concat(), json))
-}
-
-/// Adds the proposal that a quorum has signed to the chain.
-fn assemble(chain: &mut RosterChain, pending: &PendingExchangeFiles) -> Result<bool> {
-    let roster = chain.effective();
-    let mut signed = pending.proposals.iter().filter(|proposal| proposal.has_quorum(&roster));
-    let Some(proposal) = signed.next() else { return Ok(false) };
+/// Adds the proposal that a quorum has signed to the chain, and returns the state under the newest roster.
+fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut Outcome) -> Result<ConsortiumState> {
+    let before = state.roster();
+    let mut signed = state.pending.proposals.iter().filter(|proposal| proposal.has_quorum(&before));
+    let Some(proposal) = signed.next() else { return Ok(state) };
     if let Some(twin) = signed.next() {
         return Err(PkiError::SignedTwins { first: proposal.digest, second: twin.digest });
     }
     let signatures = proposal.signatures.values().cloned().collect();
-    chain.accept(&SignedRoster::new(proposal.bytes.clone(), signatures), clock::now(), &Verifier)?;
-    super::remember(chain).map(|()| true)
-}
+    state.chain.accept(&SignedRoster::new(proposal.bytes.clone(), signatures), clock::now(), &Verifier)?;
+    super::remember(&state.chain)?;
+    outcome.done.push(format!("Version {} is valid.", proposal.body.version));
 
-/// Copies the saved roster chain to the exchange directory, if the one there is missing or older.
-fn share(workdir: &Workdir) -> Result<()> {
-    let Some(chain) = workdir.chain()? else { return Ok(()) };
-    let path = workdir.exchange.join(ROSTER_FILE);
-    let bytes = chain.to_file().to_bytes();
-    let is_current = files::read(&path, bytes.len()).is_ok_and(|shared| shared == bytes);
-    if is_current { Ok(()) } else { files::write(&path, &bytes) }
-}
-
-/// Issues the first certificate of each hub that the roster has admitted.
-fn welcome(workdir: &Workdir, chain: &RosterChain, done: &mut Vec<String>) -> Result<()> {
-    let mut waiting = Vec::new();
-    for admitted in PendingExchangeFiles::read(&workdir.exchange, chain)?.admitted {
-        if needs_certificate(&admitted.body.hub, admitted.body.created)? {
-            waiting.push(admitted);
-        }
+    let state = MergedInput::load(workdir)?.state.unwrap_or(state);
+    let roster = state.roster();
+    let has_hubs = before.active_hubs().next().is_some();
+    // Running hubs give each roster to the issuing service. Otherwise the issuing CA depends on the packet.
+    let tells_issuing = workdir.role != ISSUING && !(has_hubs && roster.extensions().desk().is_some());
+    if tells_issuing && roster.active_hubs().any(|hub| state.requested_key(hub).is_some()) {
+        outcome.add_holder(ISSUING);
     }
-    if waiting.is_empty() {
-        return Ok(());
+    if has_hubs {
+        outcome.add_reader("any hub", "cresset roster import PACKET");
     }
-    let authority = AuthorityArguments { issuing: HOLDER_FILE.into(), ceremony: workdir.exchange.clone() };
-    let authority = IssuingAuthority::open(&authority)?;
-    for admitted in waiting {
-        // Replacing any other extension could give two hubs the same file name.
-        let is_usual = admitted.path.extension().is_some_and(|ending| ending == "request");
-        let path = if is_usual {
-            admitted.path.with_extension("welcome")
-        } else {
-            admitted.path.with_added_extension("welcome")
-        };
-        files::write(&path, &issue::welcome_file(&authority, chain, &admitted.bytes)?)?;
-        done.push(format!("Issued a certificate for {}. Send it {}.", admitted.body.domain, files::shown(&path)));
+    if tells_issuing {
+        outcome.add_holder(ISSUING);
     }
-    Ok(())
+    Ok(state)
 }

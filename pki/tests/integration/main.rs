@@ -9,6 +9,7 @@ mod consortium;
 mod hostile;
 mod issuing_path;
 mod openings;
+mod packets;
 mod partners;
 mod roster_life;
 mod softtoken;

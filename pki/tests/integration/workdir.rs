@@ -14,7 +14,11 @@ const YES: &str = "yes\ny\nYES\nyes\n";
 fn drafted() -> Consortium {
     let consortium = Consortium::empty();
     fs::create_dir(consortium.path("public")).unwrap();
-    fs::write(consortium.path("public/plan.toml"), format!("name = \"Test\"\nofficers = {OFFICERS:?}\n")).unwrap();
+    fs::write(
+        consortium.path("public/plan.toml"),
+        format!("name = \"Test\"\nofficers = {OFFICERS:?}\ndesk = \"manual\"\n"),
+    )
+    .unwrap();
     for role in OFFICERS.into_iter().chain(["issuing", "root"]) {
         consortium.run_as(role, &format!("init --role {role} --key-files --exchange ../public"), "", 0);
     }
@@ -91,7 +95,7 @@ fn two_hubs_are_admitted_with_one_file_per_person_and_step() {
     consortium.run_as("issuing", &format!("continue --consortium {}", "ab".repeat(32)), "", 9);
     consortium.run_as("issuing", &format!("continue --consortium {}", consortium.id()), "", 0);
     let new: Vec<_> = public_files(&consortium).into_iter().filter(|name| !before.contains(name)).collect();
-    assert_eq!(new, ["AT.welcome", "EE.welcome", "officer-1.packet", "officer-2.packet"]);
+    assert_eq!(new, ["AT.welcome", "EE.welcome"]);
     assert!(!agree(&consortium, "issuing").contains("Issued"), "one certificate for one request");
     let issuing = status(&consortium, "issuing");
     says(issuing["expiry"][0]["what"].as_str().unwrap(), "certificate of");
@@ -111,7 +115,7 @@ fn nothing_is_signed_without_a_yes_or_after_a_failed_check() {
     let (_, shown) = consortium.run_as("officer-1", "continue", "", 0);
     says(&shown, "AU, Australia, not an EU Member State");
     says(&consortium.run_as("officer-1", "continue --evidence holder.toml", YES, 0).0, "fails a check");
-    assert!(!consortium.path("public/officer-1.packet").exists());
+    assert!(!consortium.run("inspect public/officer-1.packet", 0).contains("Approval"));
 
     agree(&consortium, "officer-1");
     let (declined, _) = consortium.run_as("officer-2", "continue", "yes\nno\n", 0);

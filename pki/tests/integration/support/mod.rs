@@ -1,6 +1,7 @@
 //! A consortium in a temporary directory, driven through the built program.
 
 pub(crate) mod forger;
+pub(crate) mod machines;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -15,7 +15,7 @@ use super::types::ConsentResponse;
 pub enum RosterCommand {
     /// Import a newer roster, a suspension or a policy bundle, and pass it on to the other hubs.
     Import {
-        /// Roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
+        /// Packet or roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
         file: PathBuf,
     },
     /// Approve a roster when too few officers are left to sign it.

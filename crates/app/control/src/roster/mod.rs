@@ -18,6 +18,7 @@ use cresset_hub::membership::HubBlockReason;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::suspension::SignedSuspension;
 
 use self::types::{RosterImportResponse, SuspendedHub};
@@ -42,6 +43,25 @@ async fn roster(State(control): State<RosterImportService>, body: Body) -> ApiRe
 }
 
 impl RosterImportService {
+    /// Accepts the rosters in a packet, and returns its policy bundle if the roster in force names that.
+    fn accept_packet(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
+        let refuse =
+            |reason: &str| ServiceError::integrity(reason).hint("ask for the packet of the officer who signs last");
+        let packet = Packet::from_bytes(bytes).map_err(|_| refuse("the packet is damaged or incomplete"))?;
+        let rosters = packet.rosters().ok_or_else(|| refuse("the packet has no signed roster"))?;
+        let file = RosterFile::from_bytes(rosters).map_err(ServiceError::integrity)?;
+        let membership = &self.log.membership;
+        let before = membership.snapshot().roster.digest();
+        membership.accept(&file.rosters, self.log.now()).map_err(ServiceError::integrity)?;
+        let snapshot = membership.snapshot();
+        if snapshot.roster.digest() == before && packet.of_kind(PartKind::PROPOSAL).next().is_some() {
+            return Err(refuse("the packet has no new roster, only a proposal that lacks a quorum of signatures"));
+        }
+        let agreed = snapshot.roster.body().policy;
+        let mut bundles = packet.of_kind(PartKind::POLICY).filter_map(|bytes| PolicyBundle::from_bytes(bytes).ok());
+        Ok(bundles.find(|bundle| Some(bundle.digest()) == agreed))
+    }
+
     /// Imports new roster versions, a suspension, or a consortium policy bundle, depending on the file's content.
     pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterImportResponse, ServiceError> {
         let membership = &self.log.membership;
@@ -52,6 +72,10 @@ impl RosterImportService {
             accepted.map_err(ServiceError::integrity)?;
         } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
             policy = Some(self.policies.import_policy(bundle).await?);
+        } else if Packet::has_header(&bytes) {
+            if let Some(bundle) = self.accept_packet(&bytes)? {
+                policy = Some(self.policies.import_policy(bundle).await?);
+            }
         } else {
             let file = RosterFile::from_bytes(&bytes).map_err(ServiceError::integrity)?;
             membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;

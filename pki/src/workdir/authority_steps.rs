@@ -1,0 +1,87 @@
+//! The CAs' part of `cresset-pki continue`: certificates for hubs, and the renewal of the issuing CA.
+
+use std::path::{Path, PathBuf};
+
+use cresset_token::KeyName;
+use cresset_token::csr::certificate_request;
+
+use super::Workdir;
+use super::outcome::Outcome;
+use super::state::ConsortiumState;
+use crate::authority::ISSUING_KEY;
+use crate::ceremony::ISSUING;
+use crate::certificate::{not_after, parse, requested_key};
+use crate::error::{PkiError, Result};
+use crate::issuing::IssuingAuthority;
+use crate::keyholder::Keyholder;
+use crate::{clock, consent, crl, files, issue, issuing_renewal};
+
+/// Issues every certificate that is due, and asks the root for the issuing CA's own when that is due.
+pub(super) fn issue_due(
+    workdir: &Workdir,
+    holder: Keyholder,
+    state: &mut ConsortiumState,
+    outcome: &mut Outcome,
+) -> Result<()> {
+    if state.certificates.is_issuing_due() && state.certificates.issuing_request.is_none() {
+        let request = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
+        state.certificates.issuing_request = Some(request);
+        state.save(workdir)?;
+        outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
+    }
+    let roster = state.roster();
+    let due: Vec<_> = roster.active_hubs().filter_map(|hub| Some((hub, state.due_key(hub)?))).collect();
+    if due.is_empty() {
+        return Ok(());
+    }
+    if state.certificates.issuing.as_ref().is_some_and(|own| not_after(own) < clock::now()) {
+        outcome.warnings.push("no certificate was issued: the root must renew the issuing CA first".to_owned());
+        return Ok(());
+    }
+    let authority = IssuingAuthority::with_holder(holder, &workdir.exchange)?;
+    for (hub, key) in due {
+        let domain = &hub.domain;
+        match crl::check_not_revoked(&authority, &hub.id, &key) {
+            Err(PkiError::Revoked(_)) => {
+                outcome.warnings.push(format!("no certificate for {domain}: its key is revoked, so it needs new keys"));
+                continue;
+            }
+            checked => checked?,
+        }
+        let certificates = authority.certify(&state.chain, &hub.id, &key)?;
+        let [leaf, ..] = &certificates;
+        state.certificates.add_hub(parse(leaf)?, &roster);
+        // Hubs before release 0.4 read no packets, so a request in the exchange folder gets its welcome file beside it.
+        if let Some(admitted) = state.pending.admitted.iter().find(|admitted| admitted.body.hub == hub.id)
+            && let (Some(path), Some(first)) = (&admitted.path, admitted.body.encryption_keys.first())
+        {
+            let rosters = state.chain.to_file();
+            let welcome = issue::encrypt_welcome(roster.consortium(), hub.id, &first.key, certificates, rosters)?;
+            files::write(&welcome_path(path), &welcome.to_bytes())?;
+        }
+        outcome.done.push(format!("Issued a certificate for {domain}."));
+        outcome.add_reader(domain, "cresset enrol finish PACKET");
+    }
+    Ok(())
+}
+
+/// Certifies the issuing CA's current key again, if it has asked and the root's holder agrees.
+pub(super) fn renew_issuing(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut Outcome) -> Result<()> {
+    let certificates = &mut state.certificates;
+    let (Some(request), Some(root)) = (&certificates.issuing_request, &certificates.root) else { return Ok(()) };
+    if !consent::agrees("Has the holder of the issuing CA asked you to certify its present key again?") {
+        return Ok(());
+    }
+    let renewed = parse(&issuing_renewal::certify_key(holder, &state.chain, root, &requested_key(request)?)?)?;
+    outcome.done.push(format!("Certified the issuing CA until {}.", clock::date(not_after(&renewed))));
+    outcome.add_holder(ISSUING);
+    certificates.issuing = Some(renewed);
+    certificates.issuing_request = None;
+    Ok(())
+}
+
+fn welcome_path(request: &Path) -> PathBuf {
+    // Replacing any other extension could give two hubs the same file name.
+    let is_usual = request.extension().is_some_and(|extension| extension == "request");
+    if is_usual { request.with_extension("welcome") } else { request.with_added_extension("welcome") }
+}

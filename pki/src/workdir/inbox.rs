@@ -1,0 +1,126 @@
+//! Collects a key holder's unverified input: the files named on the command line, and those in the exchange folder.
+
+use std::path::{Path, PathBuf};
+
+use cresset_cli::FileKind;
+use cresset_policy::PolicyBundle;
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use cresset_protocol::membership::officer_offer::OfficerOffer;
+use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet, PacketPart, PartKind};
+
+use super::Workdir;
+use crate::ceremony::FoundingParts;
+use crate::certificate::requested_key;
+use crate::error::{PacketError, PkiError, Result};
+use crate::{files, packet};
+
+/// In the exchange folder, files of these kinds count only under their usual names, and are read by those names.
+const READ_BY_NAME: [PartKind; 3] = [PartKind::PLAN, PartKind::FOUNDING_STEP, PartKind::ROSTERS];
+
+#[derive(Default)]
+pub(super) struct Inbox {
+    pub(super) sources: Vec<Source>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// One packet. A single file is treated as a packet with one part.
+pub(super) struct Source {
+    pub(super) path: PathBuf,
+    pub(super) origin: Origin,
+    pub(super) packet: Packet,
+    pub(super) is_single_file: bool,
+    /// Whether it was written under an older roster, so that its parts may no longer verify.
+    pub(super) is_outdated: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Argument,
+    Folder,
+}
+
+impl Inbox {
+    pub(super) fn read(workdir: &Workdir, arguments: &[PathBuf]) -> Result<Self> {
+        let mut inbox = Self::default();
+        for path in files::list(&workdir.exchange, PACKET_BYTES_MAX)? {
+            let is_packet = path.extension().is_some_and(|extension| extension == "packet");
+            let bytes = files::read(&path, if is_packet { PACKET_BYTES_MAX } else { ROSTER_BYTES_MAX });
+            match bytes.and_then(|bytes| Source::parse(&path, bytes, Origin::Folder)) {
+                Ok(source) if source.is_single_file && source.has_any(&READ_BY_NAME) => {}
+                Ok(source) => inbox.sources.push(source),
+                Err(PkiError::TooLarge { .. } | PkiError::Packet(PacketError::WrongKind(_))) if !is_packet => {}
+                Err(error) => inbox.warnings.push(ignored(&path, &error)),
+            }
+        }
+        // The first copy of a request counts, and commands such as `reject` need it as a single file.
+        inbox.sources.sort_by_key(|source| !source.is_single_file);
+        for path in arguments {
+            let source = Source::parse(path, files::read(path, PACKET_BYTES_MAX)?, Origin::Argument);
+            inbox.sources.push(source.map_err(|error| unusable(path, error))?);
+        }
+        Ok(inbox)
+    }
+
+    /// Every part of one kind, with its source.
+    pub(super) fn parts(&self, kind: PartKind) -> impl Iterator<Item = (&Source, &[u8])> {
+        self.sources.iter().flat_map(move |source| source.packet.of_kind(kind).map(move |bytes| (source, bytes)))
+    }
+}
+
+impl Source {
+    fn parse(path: &Path, bytes: Vec<u8>, origin: Origin) -> Result<Self> {
+        let packet = packet::parse(&bytes)?;
+        let is_single_file = packet.is_none();
+        let packet = match packet {
+            Some(packet) => packet,
+            None => Packet::from_iter([PacketPart { kind: part_kind(path, &bytes)?, bytes }]),
+        };
+        Ok(Self { path: path.to_owned(), origin, packet, is_single_file, is_outdated: false })
+    }
+
+    pub(super) fn has_any(&self, kinds: &[PartKind]) -> bool {
+        self.packet.parts().any(|part| kinds.contains(&part.kind))
+    }
+
+    /// Its path, if it is a single file in the exchange folder.
+    pub(super) fn exchange_file(&self) -> Option<PathBuf> {
+        (self.is_single_file && self.origin == Origin::Folder).then(|| self.path.clone())
+    }
+
+    /// Fails for a file that the user named. For any other, returns a warning: a stray file must not block all work.
+    pub(super) fn refuse(&self, error: PkiError) -> Result<String> {
+        if self.origin == Origin::Argument { Err(unusable(&self.path, error)) } else { Ok(ignored(&self.path, &error)) }
+    }
+}
+
+fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
+    Ok(match FileKind::of(bytes) {
+        Some(FileKind::Roster) => PartKind::ROSTERS,
+        Some(FileKind::Certificate) => PartKind::CERTIFICATE,
+        Some(FileKind::EnrolmentRequest | FileKind::AssociateRequest) => PartKind::JOIN_REQUEST,
+        Some(FileKind::RenewalRequest) => PartKind::RENEWAL,
+        Some(FileKind::Approval) => PartKind::DECISION,
+        Some(FileKind::RosterProposal) => PartKind::PROPOSAL,
+        Some(FileKind::RosterSignature) => PartKind::SIGNATURE,
+        Some(FileKind::Welcome) => PartKind::WELCOME,
+        Some(FileKind::Text) if path.extension().is_some_and(|extension| extension == "toml") => PartKind::PLAN,
+        _ if OfficerOffer::from_bytes(bytes).is_ok() => PartKind::OFFICER_OFFER,
+        _ if FoundingParts::is_step(bytes) => PartKind::FOUNDING_STEP,
+        _ if PolicyBundle::from_bytes(bytes).is_ok() => PartKind::POLICY,
+        _ if requested_key(bytes).is_ok() => PartKind::ISSUING_REQUEST,
+        other => return Err(PacketError::WrongKind(other.map_or("another kind of file", FileKind::name)).into()),
+    })
+}
+
+fn unusable(path: &Path, error: PkiError) -> PkiError {
+    PkiError::UnusableFile { path: files::shown(path), source: Box::new(error) }
+}
+
+fn ignored(path: &Path, error: &PkiError) -> String {
+    format!("ignored {}: {}", files::shown(path), printable(error))
+}
+
+/// An error may quote the file, so this replaces terminal control characters.
+pub(super) fn printable(error: &PkiError) -> String {
+    error.to_string().replace(char::is_control, "?")
+}

@@ -1,0 +1,135 @@
+//! Verifies all input against what the key holder already trusts. Nothing is stored until all of it has been checked.
+
+use cresset_crypto::Verifier;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::chain::ChainError;
+use cresset_protocol::membership::digest::{consortium_id, roster_digest};
+use cresset_protocol::membership::packet::{Packet, PartKind};
+use cresset_protocol::membership::{RosterChain, RosterFile};
+
+use super::Workdir;
+use super::inbox::{Inbox, Origin, Source};
+use super::state::{ConsortiumState, saved_packet};
+use crate::ceremony::FoundingParts;
+use crate::error::{PacketError, PkiError, Result};
+use crate::{clock, files, membership};
+
+const FOUNDING_KINDS: [PartKind; 2] = [PartKind::PLAN, PartKind::FOUNDING_STEP];
+
+pub(super) struct MergedInput {
+    consortium: Option<ConsortiumId>,
+    pub(super) founding: FoundingParts,
+    /// `None` until the holder has both the consortium id and a signed roster.
+    pub(super) state: Option<ConsortiumState>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl MergedInput {
+    /// What the working directory and its exchange folder hold.
+    pub(super) fn load(workdir: &Workdir) -> Result<Self> {
+        Self::verify(workdir, Inbox::read(workdir, &[])?, None)
+    }
+
+    /// `id_argument` is the value of `--consortium`.
+    pub(super) fn verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<Self> {
+        let consortium = trusted_id(workdir, id_argument)?;
+        let mut warnings = std::mem::take(&mut inbox.warnings);
+        let chain = match &consortium {
+            Some(id) => newest_chain(workdir, id, &mut inbox, &mut warnings)?,
+            None => None,
+        };
+        let mut founding = FoundingParts::default();
+        if chain.as_ref().is_none_or(|chain| chain.current().version().0 == 0) {
+            founding = FoundingParts::read(&workdir.exchange)?;
+            // The holder's own packet would only bring back steps that were deleted on purpose.
+            for source in inbox.sources.iter().filter(|source| source.path != workdir.packet_path()) {
+                if let Err(error) = founding.merge(&source.packet, consortium.as_ref()) {
+                    warnings.push(source.refuse(error)?);
+                }
+            }
+        }
+        let saved = saved_packet(workdir);
+        for source in inbox.sources.iter().filter(|source| source.origin == Origin::Argument) {
+            if chain.is_none() && source.packet.parts().any(|part| !FOUNDING_KINDS.contains(&part.kind)) {
+                let missing = if consortium.is_some() { PacketError::NoRoster } else { PacketError::NoConsortium };
+                source.refuse(missing.into())?;
+            }
+            warnings.extend(staleness(source, chain.as_ref(), &saved));
+        }
+        let state = chain.map(|chain| ConsortiumState::verify(workdir, &inbox, chain)).transpose()?;
+        warnings.extend(state.iter().flat_map(|state| state.pending.warnings.iter().cloned()));
+        Ok(Self { consortium, founding, state, warnings })
+    }
+
+    /// Saves the consortium id, the founding steps and the roster chain.
+    pub(super) fn store(&self, workdir: &Workdir) -> Result<()> {
+        self.consortium.as_ref().map(super::save_consortium).transpose()?;
+        self.founding.store(&workdir.exchange)?;
+        self.state.as_ref().map_or(Ok(()), |state| super::remember(&state.chain))
+    }
+}
+
+/// The id that the holder has confirmed, now or earlier. A confirmed id is never replaced.
+fn trusted_id(workdir: &Workdir, argument: Option<&str>) -> Result<Option<ConsortiumId>> {
+    match (super::consortium()?, argument.map(|text| workdir.parse_trusted_id(text)).transpose()?) {
+        (Some(known), Some(given)) if known != given => Err(PkiError::OtherWorkdir(format!("consortium {known}"))),
+        (known, given) => Ok(known.or(given)),
+    }
+}
+
+/// Returns the longest chain, drops the sources that contradict it, and marks those that are behind it.
+fn newest_chain(
+    workdir: &Workdir,
+    id: &ConsortiumId,
+    inbox: &mut Inbox,
+    warnings: &mut Vec<String>,
+) -> Result<Option<RosterChain>> {
+    let is_confirmed = super::consortium()?.is_some();
+    let mut chain = workdir.stored_chain(id)?;
+    let mut accepted = Vec::new();
+    let mut other_consortium = None;
+    for source in std::mem::take(&mut inbox.sources) {
+        match source.packet.rosters().map(|bytes| extend(&mut chain, bytes, id)).transpose() {
+            Ok(length) => accepted.push((source, length)),
+            Err(error @ PkiError::OtherConsortium { .. }) if !is_confirmed && source.origin == Origin::Folder => {
+                other_consortium = Some(error);
+            }
+            Err(error) => warnings.push(source.refuse(error)?),
+        }
+    }
+    // Reject a mistyped id before it is saved.
+    if let Some(error) = other_consortium.filter(|_| chain.is_none()) {
+        return Err(error);
+    }
+    let newest = chain.as_ref().map_or(0, |chain| chain.iter().count());
+    for (source, length) in accepted {
+        let length = length.or(source.has_any(&FOUNDING_KINDS).then_some(0));
+        inbox.sources.push(Source { is_outdated: length.is_some_and(|length| length < newest), ..source });
+    }
+    Ok(chain)
+}
+
+/// Replaces `chain` if the encoded chain continues it, and returns the number of encoded rosters.
+fn extend(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId) -> Result<usize> {
+    let file = RosterFile::from_bytes(bytes)?;
+    membership::check_consortium(id, &consortium_id(&file.rosters.first().ok_or(ChainError::Empty)?.body))?;
+    let has_all =
+        |known: &RosterChain| file.rosters.iter().all(|one| known.by_digest(&roster_digest(&one.body)).is_some());
+    if !chain.as_ref().is_some_and(has_all) {
+        let offered = RosterChain::verify_file(id, &file, clock::now(), &Verifier)?;
+        *chain = Some(super::longer_chain(chain.clone(), offered)?);
+    }
+    Ok(file.rosters.len())
+}
+
+/// A warning if the source is outdated, or was read before.
+fn staleness(source: &Source, chain: Option<&RosterChain>, saved: &Packet) -> Option<String> {
+    let path = files::shown(&source.path);
+    if let Some(chain) = chain.filter(|_| source.is_outdated) {
+        let version = chain.current().version();
+        return Some(format!("{path} is outdated: it lacks roster version {version}, which your packet has"));
+    }
+    let known: std::collections::BTreeSet<_> = saved.parts().collect();
+    let is_known = source.packet.parts().all(|part| part.kind == PartKind::WELCOME || known.contains(&part));
+    is_known.then(|| format!("{path} has nothing new"))
+}

@@ -1,0 +1,59 @@
+//! What `init` or `continue` has done, and who needs the packet next.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use super::tasks::TaskOverview;
+use crate::files;
+use crate::report::CommandReport;
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) done: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// Who needs the packet, in order.
+    pub(super) readers: Vec<PacketReader>,
+    /// What still waits.
+    pub(super) overview: TaskOverview,
+}
+
+pub(super) struct PacketReader {
+    name: String,
+    command: String,
+}
+
+impl Outcome {
+    pub(super) fn add_reader(&mut self, name: &str, command: &str) {
+        if self.readers.iter().all(|reader| reader.name != name) {
+            self.readers.push(PacketReader { name: name.to_owned(), command: command.to_owned() });
+        }
+    }
+
+    /// Adds a key holder who continues with the packet.
+    pub(super) fn add_holder(&mut self, role: &str) {
+        self.add_reader(role, "cresset-pki continue PACKET");
+    }
+
+    pub(super) fn report(self, packet: &Path) -> CommandReport {
+        let Self { done, mut warnings, readers, mut overview } = self;
+        overview.warnings.retain(|warning| !warnings.contains(warning));
+        warnings.append(&mut overview.warnings);
+        overview.warnings = warnings;
+        let names: Vec<_> = readers.iter().map(|reader| &reader.name).collect();
+        let json = json!({
+            "done": done, "waiting": overview.waiting, "warnings": overview.warnings, "next": overview.next,
+            "packet": packet.exists().then_some(packet), "readers": names,
+        });
+        let mut lines = [done, overview.lines()].concat();
+        for group in readers.chunk_by(|a, b| a.command == b.command) {
+            let names: Vec<_> = group.iter().map(|reader| reader.name.as_str()).collect();
+            let command = group.first().map_or("", |reader| reader.command.as_str());
+            lines.push(format!("Next: give {} to {}: `{command}`", files::shown(packet), names.join(", ")));
+        }
+        if readers.is_empty() || overview.next.is_some() {
+            lines.push(overview.next_line());
+        }
+        CommandReport::new(lines, json)
+    }
+}

@@ -1,0 +1,141 @@
+//! Everything verified that a key holder knows about the consortium. It is saved as the holder's packet.
+
+use std::sync::Arc;
+
+use cresset_crypto::encryption_key_id;
+use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
+use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::packet::{Packet, PartKind};
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::membership::welcome::WelcomeBundle;
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
+use cresset_protocol::signing::P384PublicKey;
+use x509_cert::Certificate;
+use x509_cert::der::Encode;
+
+use super::Workdir;
+use super::certificates::{HUB_RENEWAL_DAYS, KnownCertificates, is_within, pem};
+use super::inbox::Inbox;
+use super::pending::PendingParts;
+use crate::authority::HUB_DAYS;
+use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
+use crate::certificate::{CertificateError, check_issued, not_after, public_key};
+use crate::clock::{self, DAY};
+use crate::error::Result;
+use crate::{files, issue, packet};
+
+/// How many days before expiry `continue` proposes to renew the roster.
+pub(super) const ROSTER_RENEWAL_DAYS: u64 = 60;
+
+pub(super) struct ConsortiumState {
+    pub(super) chain: RosterChain,
+    pub(super) pending: PendingParts,
+    pub(super) certificates: KnownCertificates,
+}
+
+impl ConsortiumState {
+    pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, chain: RosterChain) -> Result<Self> {
+        let pending = PendingParts::verify(inbox, &chain)?;
+        let certificates = KnownCertificates::verify(workdir, inbox, &chain.effective())?;
+        Ok(Self { chain, pending, certificates })
+    }
+
+    pub(super) fn roster(&self) -> Arc<VerifiedRoster> {
+        self.chain.effective()
+    }
+
+    /// Whether the roster should be renewed. A version that was made short-lived on purpose is not due from its first day.
+    pub(super) fn is_roster_due(&self) -> bool {
+        let roster = self.roster();
+        let lifetime_days = roster.body().expires.0.saturating_sub(roster.body().issued.0) / DAY;
+        is_within(roster.body().expires, ROSTER_RENEWAL_DAYS.min(lifetime_days / 2))
+    }
+
+    /// The key for which the hub has requested a certificate, unless a known certificate answers that request.
+    pub(super) fn requested_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
+        let (key, not_before) = self.pending.certificate_request(hub)?;
+        let issued = |one: &Certificate| not_after(one).0.saturating_sub(HUB_DAYS * DAY);
+        let known = self.certificates.hubs.get(&p384_spki_digest(key));
+        known.is_none_or(|one| issued(one).saturating_add(CLOCK_SKEW_SECONDS_MAX) < not_before.0).then(|| key.clone())
+    }
+
+    /// The key that the issuing CA should certify now: on request, or because the certificate is expiring.
+    pub(super) fn due_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
+        let expiring = self.certificate_of(hub).filter(|one| is_within(not_after(one), HUB_RENEWAL_DAYS));
+        self.requested_key(hub).or_else(|| public_key(expiring?).ok())
+    }
+
+    /// Writes the holder's packet, and the files in the exchange folder that other commands read.
+    pub(super) fn save(&self, workdir: &Workdir) -> Result<()> {
+        // The issuing service may have stored a newer roster since this command started.
+        let stored = workdir.stored_chain(&self.roster().consortium())?;
+        let newest = super::longer_chain(stored, self.chain.clone())?;
+        super::remember(&newest)?;
+        files::write_if_changed(&workdir.shared_roster(), &newest.to_file().to_bytes())?;
+        for (name, certificate) in [(ROOT_FILE, &self.certificates.root), (ISSUING_FILE, &self.certificates.issuing)] {
+            if let Some(certificate) = certificate {
+                files::write_if_changed(&workdir.exchange.join(name), &pem(certificate)?)?;
+            }
+        }
+        files::write_if_changed(&workdir.packet_path(), &self.to_packet(workdir)?.to_bytes())
+    }
+
+    fn to_packet(&self, workdir: &Workdir) -> Result<Packet> {
+        let mut packet = match self.chain.current().version().0 {
+            0 => FoundingParts::read(&workdir.exchange)?.to_packet(),
+            _ => Packet::default(),
+        };
+        packet.insert(PartKind::ROSTERS, self.chain.to_file().to_bytes());
+        for certificate in self.certificates.all() {
+            packet.insert(PartKind::CERTIFICATE, pem(certificate)?);
+        }
+        if let Some(request) = &self.certificates.issuing_request {
+            packet.insert(PartKind::ISSUING_REQUEST, request.clone());
+        }
+        self.pending.add_to(&mut packet);
+        if workdir.role == ISSUING {
+            self.add_welcomes(&mut packet, &saved_packet(workdir))?;
+        }
+        Ok(packet)
+    }
+
+    /// Adds a welcome for every hub with a valid certificate, so that the newest packet also serves a hub that missed one.
+    fn add_welcomes(&self, packet: &mut Packet, saved: &Packet) -> Result<()> {
+        let (Some(root), Some(issuing)) = (&self.certificates.root, &self.certificates.issuing) else { return Ok(()) };
+        let roster = self.roster();
+        let now = clock::now();
+        // Encryption is randomised. Keeping the saved welcomes lets a repeated command leave the packet unchanged.
+        let is_same = packet.of_kind(PartKind::CERTIFICATE).eq(saved.of_kind(PartKind::CERTIFICATE));
+        let saved = saved.of_kind(PartKind::WELCOME).filter_map(|bytes| WelcomeBundle::from_bytes(bytes).ok());
+        let saved: Vec<_> = saved.filter(|_| is_same).collect();
+        let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
+        for hub in roster.active_hubs() {
+            let leaf = self.certificate_of(hub).filter(|leaf| check_issued(leaf, issuing, now).is_ok());
+            let key = hub.encryption_key_at(now).or(hub.encryption_keys.first());
+            let (Some(leaf), Some(key)) = (leaf, key) else { continue };
+            let key_id = encryption_key_id(&key.key);
+            let welcome = match saved.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
+                Some(welcome) => welcome.clone(),
+                None => {
+                    let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
+                    let certificates = [der(leaf)?, der(issuing)?, der(root)?];
+                    issue::encrypt_welcome(roster.consortium(), hub.id, &key.key, certificates, founding)?
+                }
+            };
+            packet.insert(PartKind::WELCOME, welcome.to_bytes());
+        }
+        Ok(())
+    }
+
+    /// The certificate that the hub should use. During a change of keys, its request says which of the two that is.
+    fn certificate_of(&self, hub: &HubEntry) -> Option<&Certificate> {
+        let requested = self.pending.certificate_request(hub);
+        let answer = requested.and_then(|(key, _)| self.certificates.hubs.get(&p384_spki_digest(key)));
+        answer.or_else(|| self.certificates.of_hub(hub))
+    }
+}
+
+/// The packet that the holder wrote last; empty if it is missing or damaged.
+pub(super) fn saved_packet(workdir: &Workdir) -> Packet {
+    packet::read(&workdir.packet_path()).ok().flatten().unwrap_or_default()
+}

@@ -1,0 +1,225 @@
+//! Works out what waits for whom, and who needs the holder's packet next.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::ENROLMENT_SECONDS_MAX;
+use cresset_protocol::membership::VerifiedRoster;
+use serde::Serialize;
+
+use super::merge::MergedInput;
+use super::open_items::PendingJoinRequest;
+use super::state::ConsortiumState;
+use super::{Workdir, expiry};
+use crate::ceremony::{self, CeremonyProgress, ISSUING, NO_RENEWAL_WARNING, ROOT};
+use crate::error::Result;
+use crate::{clock, files};
+
+const CONTINUE: &str = "cresset-pki continue";
+
+/// The pending tasks and this key holder's next command.
+#[derive(Default)]
+pub(super) struct TaskOverview {
+    pub(super) waiting: Vec<KeyholderTask>,
+    pub(super) warnings: Vec<String>,
+    pub(super) next: Option<String>,
+    /// The first other key holder who can advance a task with this holder's packet.
+    pub(super) reader: Option<String>,
+    /// Whether that reader has yet to create a working directory.
+    pub(super) needs_init: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct KeyholderTask {
+    what: String,
+    /// Roles that can act.
+    who: Vec<String>,
+    command: Option<String>,
+}
+
+impl TaskOverview {
+    pub(super) fn of(workdir: &Workdir, input: &MergedInput) -> Result<Self> {
+        let mut overview = Self { warnings: input.warnings.clone(), ..Self::default() };
+        match &input.state {
+            Some(state) => {
+                overview.add_officer_tasks(workdir, state);
+                overview.add_certificate_tasks(workdir, state);
+                overview.add_deadlines(workdir, state);
+            }
+            None => overview.add_founding(workdir)?,
+        }
+        let mut own = overview.waiting.iter().filter(|waiting| waiting.who.contains(&workdir.role));
+        overview.next = own.find_map(|waiting| waiting.command.clone());
+        Ok(overview)
+    }
+
+    /// The warnings and the waiting tasks.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines: Vec<_> = self.warnings.iter().map(|warning| format!("warning: {warning}")).collect();
+        lines.extend((!self.waiting.is_empty()).then(|| "Waiting".to_owned()));
+        lines.extend(self.waiting.iter().map(|waiting| format!("  {}", waiting.what)));
+        lines
+    }
+
+    pub(super) fn next_line(&self) -> String {
+        let others = self.waiting.iter().find_map(|waiting| Some((&waiting.who, waiting.command.as_ref()?)));
+        match (&self.next, others) {
+            (Some(command), _) => format!("Next: you run `{command}`"),
+            (None, Some((who, command))) => format!("Next: {}: `{command}`", who.join(", ")),
+            (None, None) if self.warnings.is_empty() => "Next: nothing for you to do".to_owned(),
+            (None, None) => "Next: check the warnings above".to_owned(),
+        }
+    }
+
+    fn wait(&mut self, what: String, who: Vec<String>, command: Option<&str>) {
+        self.waiting.push(KeyholderTask { what, who, command: command.map(str::to_owned) });
+    }
+
+    fn add_founding(&mut self, workdir: &Workdir) -> Result<()> {
+        let me = vec![workdir.role.clone()];
+        let is_confirmed = super::consortium()?.is_some();
+        match ceremony::progress(&workdir.exchange)? {
+            Some(CeremonyProgress { name, waiting: Some((what, who)), is_first_step, has_renewal })
+                if is_confirmed || !workdir.shared_roster().exists() =>
+            {
+                self.warnings.extend((!has_renewal).then(|| NO_RENEWAL_WARNING.to_owned()));
+                self.reader = who.first().filter(|_| !who.contains(&workdir.role)).cloned();
+                self.needs_init = is_first_step && self.reader.is_some();
+                let command = if self.needs_init { "cresset-pki init --role ROLE --module FILE" } else { CONTINUE };
+                self.wait(format!("founding of `{name}`: {what} missing from {}", who.join(", ")), who, Some(command));
+            }
+            Some(_) if is_confirmed => self.wait("founding: all steps are complete".to_owned(), me, Some(CONTINUE)),
+            None if is_confirmed => {
+                self.wait("the roster is missing: ask an officer for a packet".to_owned(), me, Some(CONTINUE));
+            }
+            None if !workdir.shared_roster().exists() => {
+                self.wait("the founding plan is missing: pass plan.toml or a packet".to_owned(), me, Some(CONTINUE));
+            }
+            _ => {
+                let what = "ask an officer to tell you the consortium id; do not take it from the folder".to_owned();
+                self.wait(what, me, Some("cresset-pki continue --consortium ID"));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_officer_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
+        let roster = state.roster();
+        let pending = &state.pending;
+        let officers = others(&roster, &BTreeSet::new());
+        let can_propose = pending.proposals.is_empty();
+        let propose = can_propose.then_some(CONTINUE);
+        if state.chain.is_disputed() {
+            let what = "two conflicting rosters were signed; the next version must resolve them".to_owned();
+            self.wait(what, officers.clone(), can_propose.then_some("cresset-pki roster next"));
+        }
+        // An officer who has signed one proposal cannot sign its rival.
+        let committed: BTreeSet<_> = pending.proposals.iter().flat_map(|proposal| proposal.signed_by()).collect();
+        for proposal in &pending.proposals {
+            let what = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
+            let who = if proposal.has_quorum(&roster) { officers.clone() } else { others(&roster, &committed) };
+            let command = (!who.is_empty()).then_some(CONTINUE);
+            self.wait(format!("{what}: {}", tally("signed", &proposal.signed_by(), &roster)), who, command);
+        }
+        let free = others(&roster, &committed).len();
+        if pending.proposals.first().is_some_and(|best| best.signatures.len() + free < roster.body().quorum as usize) {
+            self.warnings
+                .push("no proposal can reach a quorum; see the signing journal in docs/guides/pki.md".to_owned());
+        }
+        pending.requests.iter().for_each(|request| self.add_request(request, &roster, can_propose));
+        for renewal in pending.renewals.iter().filter(|renewal| renewal.new_keys.is_some()) {
+            let file = file_note(renewal.path.as_deref());
+            self.wait(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), propose);
+        }
+        let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
+        for role in &successors {
+            self.wait(format!("{role}: offers new keys"), others(&roster, &BTreeSet::from([*role])), propose);
+        }
+        let mut tasks = self.waiting.iter().filter(|task| task.command.is_some());
+        let task = tasks.find(|task| !task.who.contains(&workdir.role));
+        self.reader =
+            task.and_then(|task| task.who.iter().min_by_key(|role| successors.contains(role.as_str()))).cloned();
+        if state.is_roster_due() && can_propose {
+            self.wait(format!("version {} of the roster is due for renewal", roster.version()), officers, propose);
+        }
+    }
+
+    fn add_certificate_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
+        let roster = state.roster();
+        let is_issuing = workdir.role == ISSUING;
+        let issuing = vec![ISSUING.to_owned()];
+        let desk = roster.extensions().desk();
+        if state.certificates.issuing_request.is_some() {
+            self.wait("the issuing CA asks for its next certificate".to_owned(), vec![ROOT.to_owned()], Some(CONTINUE));
+            if is_issuing {
+                self.reader = Some(ROOT.to_owned());
+            }
+        } else if state.certificates.is_issuing_due() {
+            self.wait("the issuing CA's certificate is due for renewal".to_owned(), issuing.clone(), Some(CONTINUE));
+        }
+        if let Some(desk) = desk.filter(|_| is_issuing && roster.hubs().is_empty()) {
+            let what =
+                format!("hubs will renew their certificates at {desk}: start the issuing service, unless it runs");
+            self.wait(what, issuing.clone(), Some("systemctl enable --now cresset-desk"));
+        }
+        for hub in roster.active_hubs() {
+            let domain = &hub.domain;
+            let is_known = state.certificates.of_hub(hub).is_some();
+            // Others do not see what the issuing service has issued, nor what a welcome file contains.
+            let may_be_done = !is_issuing && (desk.is_some() || !is_known && state.pending.welcomed.contains(&hub.id));
+            if state.due_key(hub).is_some() && !may_be_done {
+                let doubt = if is_issuing { "" } else { ", unless the issuing CA has issued it since" };
+                self.wait(format!("{domain}: needs a certificate{doubt}"), issuing.clone(), Some(CONTINUE));
+            } else if is_issuing && !is_known {
+                let remedy = if desk.is_some() { ", or let it run `cresset enrol finish --desk`" } else { "" };
+                self.warnings.push(format!(
+                    "{domain} has no certificate, and its request is missing: pass that or an officer's packet{remedy}"
+                ));
+            }
+        }
+    }
+
+    fn add_deadlines(&mut self, workdir: &Workdir, state: &ConsortiumState) {
+        if state.roster().extensions().renewal.is_none() {
+            self.warnings.push(NO_RENEWAL_WARNING.to_owned());
+        }
+        self.warnings.extend(expiry::warnings(workdir, state));
+    }
+
+    fn add_request(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
+        let name = request.applicant.name();
+        let file = file_note(request.path.as_deref());
+        let approved = request.approved_by();
+        if let Some(rejection) = request.rejection() {
+            let reason = rejection.reason.as_deref().unwrap_or_default();
+            self.wait(format!("{name}: rejected by {}: {reason}{file}", rejection.role), Vec::new(), None);
+            return;
+        }
+        let ends = clock::date(UnixSeconds(request.applicant.created().0.saturating_add(ENROLMENT_SECONDS_MAX)));
+        let what = format!("{name}: {}; the request expires on {ends}{file}", tally("approved", &approved, roster));
+        if request.is_approved(roster) {
+            self.wait(what, others(roster, &BTreeSet::new()), can_propose.then_some(CONTINUE));
+        } else {
+            self.wait(what, others(roster, &approved), Some(CONTINUE));
+        }
+    }
+}
+
+fn file_note(path: Option<&Path>) -> String {
+    path.map(|path| format!(" ({})", files::shown(path))).unwrap_or_default()
+}
+
+/// Formats progress towards a quorum, like `approved by officer-1; needs 1 of officer-2, officer-3`.
+pub(super) fn tally(verb: &str, roles: &BTreeSet<&str>, roster: &VerifiedRoster) -> String {
+    let names = if roles.is_empty() { "nobody".to_owned() } else { Vec::from_iter(roles.iter().copied()).join(", ") };
+    match (roster.body().quorum as usize).saturating_sub(roles.len()) {
+        0 => format!("{verb} by {names}"),
+        missing => format!("{verb} by {names}; needs {missing} of {}", others(roster, roles).join(", ")),
+    }
+}
+
+fn others(roster: &VerifiedRoster, roles: &BTreeSet<&str>) -> Vec<String> {
+    let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
+    officers.filter(|role| !roles.contains(role.as_str())).collect()
+}
