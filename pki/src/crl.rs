@@ -33,7 +33,7 @@ use crate::{files, membership, revocations};
 pub(crate) const FILE: &str = "issuing.crl";
 const DAYS: u64 = 7;
 /// The age at which the issuing service replaces the list, so that hubs, which fetch it daily, never hold an outdated one.
-const REISSUE_SECONDS: u64 = (DAYS - 2) * DAY;
+const REISSUE_SECONDS: u64 = (DAYS - 3) * DAY;
 /// How long a revocation stays listed: until the certificate expires, plus one CRL period (RFC 5280 section 3.3).
 const KEPT_SECONDS: u64 = (HUB_DAYS + DAYS) * DAY;
 const SERIAL_BYTES_MAX: usize = 20;

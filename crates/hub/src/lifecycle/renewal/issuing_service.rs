@@ -96,17 +96,14 @@ async fn probe(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
         refused => refused,
     };
     let error = outcome.err().map(|error| error.to_string());
-    let before = lifecycle.renewal.desk();
-    if before.as_ref().and_then(|before| before.error.as_ref()) != error.as_ref() {
+    if lifecycle.renewal.desk().and_then(|before| before.error) != error {
         match &error {
             Some(error) => tracing::warn!(%error, desk = %address, "automatic renewal fails"),
             None => tracing::info!(desk = %address, "the issuing service works again"),
         }
     }
-    let at = lifecycle.log.now();
     let succeeded = error.is_none();
-    let last_success = if succeeded { Some(at) } else { before.and_then(|before| before.last_success) };
-    *lifecycle.renewal.desk.lock() = Some(DeskProbe { address, at, last_success, error });
+    *lifecycle.renewal.desk.lock() = Some(DeskProbe { address, error });
     succeeded
 }
 
@@ -200,7 +197,7 @@ fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<Conn
     let chain = lifecycle.log.data_dir.certificates()?.chain;
     let life = chain.first().and_then(|leaf| CertificateValidity::read(leaf));
     let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
-    // A day early, so that the daily call renews before warnings begin.
+    // Look a day ahead, or the daily call could be up to a day late.
     let next_call = UnixSeconds(lifecycle.log.now().0.saturating_add(PROBE_SECONDS));
     let is_due = keys.next_tls.is_some()
         || !keys.is_certified
