@@ -6,6 +6,7 @@ use crate::associate::AssociateCommand;
 use crate::ceremony::CeremonyCommand;
 use crate::crl::CrlArguments;
 use crate::desk::IssuingServiceArguments;
+use crate::hubs::connect::ConnectArguments;
 use crate::inspect::InspectArguments;
 use crate::issue::IssueArguments;
 use crate::issuing_renewal::IssuingCommand;
@@ -41,6 +42,8 @@ pub(crate) enum Command {
     Status,
     /// Run your pending tasks: found, approve, sign, issue. Asks before signing.
     Continue(ContinueArguments),
+    /// Let `status` and `continue` exchange requests and signatures through a hub, in place of files.
+    Connect(ConnectArguments),
     /// Run the founding ceremony step by step, or verify it.
     #[command(subcommand)]
     Ceremony(CeremonyCommand),

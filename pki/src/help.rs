@@ -4,7 +4,7 @@ use cresset_cli::HelpLayout;
 
 pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
-        ("Every day, in your working directory", &["init", "status", "continue"]),
+        ("Every day, in your working directory", &["init", "status", "continue", "connect"]),
         ("Found a consortium", &["token", "ceremony"]),
         ("Admit members", &["review", "approve", "reject", "officer", "associate"]),
         ("Change the roster", &["roster", "policy", "suspend", "reinstate"]),
@@ -15,6 +15,7 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         "cresset-pki init plan.toml --role officer-1 --module /usr/lib/softhsm/libsofthsm2.so",
         "cresset-pki init --role issuing --consortium consortium.id",
         "cresset-pki status",
+        "cresset-pki connect https://hub-at.example:8443 --key-file hub.key --ca certificate.pem",
         "cresset-pki continue officer-1.packet --evidence act-at.pdf act-ee.pdf",
         "cresset-pki token init --module /usr/lib/softhsm/libsofthsm2.so --label cresset",
         "cresset-pki token doctor --module /usr/lib/softhsm/libsofthsm2.so --label cresset",

@@ -19,6 +19,7 @@ mod encryption_key;
 mod error;
 mod files;
 mod help;
+mod hubs;
 mod inspect;
 mod issue;
 mod issuing;
@@ -76,6 +77,7 @@ fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
         Command::Init(arguments) => workdir::init::run(arguments),
         Command::Status => workdir::status::run(),
         Command::Continue(arguments) => workdir::steps::run(arguments),
+        Command::Connect(arguments) => workdir::online::connect(arguments),
         Command::Ceremony(command) => ceremony::run(command),
         Command::Review(arguments) => review::run(arguments),
         Command::Officer(command) => offer::run(command),

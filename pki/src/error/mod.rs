@@ -85,6 +85,8 @@ pub(crate) enum PkiError {
     UnknownDocument { path: PathBuf },
     #[error("`{value}` is not a valid {what}")]
     BadValue { what: &'static str, value: String },
+    #[error("cannot use the hub at {address}: {cause}")]
+    Hub { address: String, cause: String },
     #[error("{0} is needed")]
     Needs(&'static str),
     #[error("not confirmed; nothing was signed")]
@@ -254,7 +256,7 @@ impl PkiError {
             Self::Read { .. } | Self::Write { .. } | Self::Exists { .. } | Self::Issue(_) | Self::Randomness(_) => {
                 FAILURE
             }
-            Self::Busy | Self::Serve { .. } | Self::TooMany { .. } => FAILURE,
+            Self::Busy | Self::Serve { .. } | Self::Hub { .. } | Self::TooMany { .. } => FAILURE,
             _ => INTEGRITY,
         }
     }
@@ -269,6 +271,9 @@ impl PkiError {
             }
             Self::Token(KeyStoreError::Module { .. } | KeyStoreError::NoToken { .. }) => {
                 Some("`cresset-pki token doctor --module FILE --no-login` lists the module's tokens")
+            }
+            Self::Hub { .. } => {
+                Some("ask the hub's operator for the address of its HTTPS API, its certificate (--ca) and your key")
             }
             Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
             Self::IdFromExchange => {

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
-use super::{HOLDER_FILE, Workdir};
+use super::{HOLDER_FILE, Workdir, online};
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
 use crate::error::Result;
 
@@ -25,7 +25,10 @@ impl Workdir {
 
     /// Updates the saved roster if the command is about to use it.
     pub(crate) fn refresh(&self, matches: &ArgMatches) -> Result<()> {
-        if let Some((_, inner)) = matches.subcommand() {
+        if let Some((name, inner)) = matches.subcommand() {
+            if name == "next" && inner.value_source("roster") == Some(ValueSource::DefaultValue) {
+                online::fetch_roster(self)?;
+            }
             return self.refresh(inner);
         }
         let has_roster = matches.try_contains_id("roster").unwrap_or(false);

@@ -37,6 +37,8 @@ pub(super) struct Source {
 pub(super) enum Origin {
     Argument,
     Folder,
+    /// Fetched from the hub whose address is the source's path.
+    Hub,
 }
 
 impl Inbox {

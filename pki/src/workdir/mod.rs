@@ -6,6 +6,7 @@
 //! | `holder.toml` | the key store |
 //! | `consortium.id` | the id that the holder confirmed; it is never taken from the exchange folder |
 //! | `roster.cbor` | the newest verified chain |
+//! | `hubs.json` | the holder's accounts at hubs, if any |
 //! | `exchange/ROLE.packet` | all open work that the holder knows of; verified again on each use |
 //!
 //! The exchange directory is shared or passed around, and nothing in it is trusted.
@@ -18,6 +19,7 @@ mod inbox;
 pub(crate) mod init;
 mod merge;
 mod officer_steps;
+pub(crate) mod online;
 mod open_items;
 mod outcome;
 mod pending;

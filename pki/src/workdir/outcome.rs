@@ -8,6 +8,9 @@ use super::tasks::TaskOverview;
 use crate::files;
 use crate::report::CommandReport;
 
+/// The reader who imports a new roster.
+pub(super) const ANY_HUB: &str = "any hub";
+
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) done: Vec<String>,
@@ -28,6 +31,13 @@ impl Outcome {
         if self.readers.iter().all(|reader| reader.name != name) {
             self.readers.push(PacketReader { name: name.to_owned(), command: command.to_owned() });
         }
+    }
+
+    /// Returns whether there was such a reader.
+    pub(super) fn remove_reader(&mut self, name: &str) -> bool {
+        let before = self.readers.len();
+        self.readers.retain(|reader| reader.name != name);
+        self.readers.len() < before
     }
 
     /// Adds a key holder who continues with the packet.

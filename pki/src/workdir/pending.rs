@@ -206,7 +206,8 @@ impl PendingParts {
         let is_recent = body.issued >= roster.body().issued && !is_expired(body.issued);
         let is_settled = source.has_any(&[PartKind::JOIN_REQUEST])
             || self.admitted.iter().any(|admitted| admitted.body.digest() == body.request);
-        if !is_settled && (is_recent || source.origin == Origin::Argument) {
+        // Hubs carry the rejection of a request that nobody has approved, but not the request.
+        if !is_settled && source.origin != Origin::Hub && (is_recent || source.origin == Origin::Argument) {
             let role = decision.verify(&roster, clock::now(), &Verifier)?.role;
             return Err(PacketError::NoRequest { role, digest: short_hex(&body.request) }.into());
         }

@@ -5,9 +5,8 @@ use std::path::Path;
 use serde_json::json;
 
 use super::inbox::Inbox;
-use super::merge::MergedInput;
 use super::tasks::TaskOverview;
-use super::{Workdir, expiry};
+use super::{Workdir, expiry, online};
 use crate::error::Result;
 use crate::report::CommandReport;
 use crate::roster::SuspendedHubs;
@@ -19,7 +18,7 @@ const DATES_SHOWN: usize = 8;
 pub(crate) fn run() -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let inbox = Inbox::read(&workdir, &[])?;
-    let input = MergedInput::verify(&workdir, inbox, None)?;
+    let input = online::fetch_and_verify(&workdir, inbox, None)?;
     let now = clock::now();
     let outlook = TaskOverview::of(&workdir, &input)?;
     let mut lines = vec![format!("You are `{}`.", workdir.role)];

@@ -9,10 +9,10 @@ use cresset_protocol::membership::roster::SignedRoster;
 use super::inbox::Inbox;
 use super::merge::MergedInput;
 use super::officer_steps::OfficerSteps;
-use super::outcome::Outcome;
+use super::outcome::{ANY_HUB, Outcome};
 use super::state::ConsortiumState;
 use super::tasks::TaskOverview;
-use super::{HOLDER_FILE, Workdir, authority_steps};
+use super::{HOLDER_FILE, Workdir, authority_steps, online};
 use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
@@ -41,7 +41,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
     let inbox = Inbox::read(&workdir, &arguments.files)?;
-    let input = MergedInput::verify(&workdir, inbox, arguments.consortium.as_deref())?;
+    let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = Outcome::default();
     if let Some(mut state) = accept(&workdir, &holder, input, &mut outcome)? {
         let officer = OfficerSteps { workdir: &workdir, holder: &holder, state: &mut state, done: &mut outcome.done };
@@ -55,6 +55,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
         state.save(&workdir)?;
     }
     add_remaining_tasks(&workdir, &mut outcome)?;
+    online::post(&workdir, &mut outcome)?;
     Ok(outcome.report(&workdir.packet_path()))
 }
 
@@ -133,7 +134,7 @@ fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut Outcome
         outcome.add_holder(ISSUING);
     }
     if has_hubs {
-        outcome.add_reader("any hub", "cresset roster import PACKET");
+        outcome.add_reader(ANY_HUB, "cresset roster import PACKET");
     }
     if tells_issuing {
         outcome.add_holder(ISSUING);

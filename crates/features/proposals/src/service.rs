@@ -102,10 +102,8 @@ impl ProposalService {
         let mut refusals = Vec::from_iter(imported.err().map(|error| error.message));
         refusals.extend(self.merge(&mut state, &message.parts)?);
         refusals.extend(state.import_error.clone());
-        let certificates = state.parts.certificates.iter().map(|(hub, slot)| (*hub, slot.value)).collect();
-        let parts = state.parts.iter().filter(|(_, part)| part.kind != CERTIFICATE_CHAIN);
-        let mut reply = ProposalMessage::reply_to(message, parts, Some(&self.log.membership.chain()));
-        reply.report = Some(HubReport { refusals, certificates, is_isolated: self.is_isolated() });
+        let mut reply = ProposalMessage::reply_to(message, state.parts.iter(), Some(&self.log.membership.chain()));
+        reply.report = Some(HubReport { refusals, is_isolated: self.is_isolated() });
         Ok(reply)
     }
 

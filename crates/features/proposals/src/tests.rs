@@ -125,8 +125,10 @@ impl Bench {
         self.service.reply_to_officer(&message).unwrap().report.unwrap().refusals
     }
 
+    /// The parts that an officer gets, without certificates.
     fn fetch(&self) -> Vec<PacketPart> {
-        self.service.reply_to_officer(&ProposalMessage::default()).unwrap().parts
+        let parts = self.service.reply_to_officer(&ProposalMessage::default()).unwrap().parts;
+        parts.into_iter().filter(|part| part.kind != CERTIFICATE_CHAIN).collect()
     }
 }
 

@@ -9,7 +9,7 @@ use super::packet::{PacketPart, PartKind};
 use super::roster::SignedRoster;
 use crate::codec::{self, CodecError};
 use crate::hash::sha256;
-use crate::ids::{HubId, RosterDigest, UnixSeconds};
+use crate::ids::RosterDigest;
 use crate::limits::{FRAME_BYTES_MAX, ROSTER_BYTES_MAX};
 
 /// The route of the HTTPS API to which officers post.
@@ -70,18 +70,15 @@ pub struct ProposalMessage {
     pub report: Option<HubReport>,
 }
 
-/// What a hub tells an officer. It is unsigned, and serves only for warnings and reminders.
+/// What a hub tells an officer. It is unsigned, and serves only for warnings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HubReport {
     /// Why parts or rosters of the request were refused.
     #[n(0)]
     pub refusals: Vec<String>,
-    /// When the newest known certificate of each hub expires.
-    #[n(1)]
-    pub certificates: Vec<(HubId, UnixSeconds)>,
     /// Whether there are other active hubs, and none of them is connected.
-    #[n(2)]
+    #[n(1)]
     pub is_isolated: bool,
 }
 

@@ -1,0 +1,91 @@
+//! One request to a hub's HTTPS API.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_pinning::{PinningVerifier, system_authorities};
+use cresset_protocol::membership::proposals::{EXCHANGE_ROUTE, MESSAGE_BYTES_MAX, ProposalMessage};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Proxy, StatusCode};
+use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::settings::HubAccount;
+use crate::error::{PkiError, Result};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(45);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
+
+type Failure = Box<dyn std::error::Error>;
+
+/// Sends a message, and returns the hub's unverified response.
+pub(super) fn call(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let response = runtime.map_err(Failure::from).and_then(|runtime| runtime.block_on(post(address, account, message)));
+    response.map_err(|failure| {
+        // The outer errors of the HTTP client only repeat the address.
+        let mut cause: &dyn std::error::Error = &*failure;
+        while let Some(source) = cause.source() {
+            cause = source;
+        }
+        PkiError::Hub { address: address.to_owned(), cause: cause.to_string() }
+    })
+}
+
+async fn post(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage, Failure> {
+    let request = client(account)?.post(format!("{address}{EXCHANGE_ROUTE}")).bearer_auth(&account.key);
+    let mut response = request.header(CONTENT_TYPE, "application/cbor").body(message.to_bytes()).send().await?;
+    let status = response.status();
+    if status == StatusCode::FORBIDDEN {
+        return Err("it refuses the key, which must be a valid one of an account of the kind `officer`".into());
+    } else if status == StatusCode::NOT_FOUND {
+        return Err("this is not the HTTPS API of a hub of release 0.4.0 or later".into());
+    } else if status != StatusCode::OK {
+        return Err(format!("it responded with {status}").into());
+    }
+    let mut bytes = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if bytes.len() + chunk.len() > MESSAGE_BYTES_MAX {
+            return Err(format!("its response exceeds {MESSAGE_BYTES_MAX} bytes").into());
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    ProposalMessage::from_bytes(&bytes).map_err(|_| "its response is not a message about proposals".into())
+}
+
+fn client(account: &HubAccount) -> Result<Client, Failure> {
+    let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier(account.ca.as_deref())?))
+        .with_no_client_auth();
+    let mut builder = Client::builder()
+        .use_preconfigured_tls(tls)
+        .https_only(true)
+        .redirect(Policy::none())
+        // As at the hub, proxy variables of the environment are ignored.
+        .no_proxy()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .read_timeout(READ_TIMEOUT)
+        .timeout(REQUEST_TIMEOUT);
+    if let Some(proxy) = &account.proxy {
+        builder = builder.proxy(Proxy::all(proxy.as_str())?);
+    }
+    Ok(builder.build()?)
+}
+
+fn verifier(ca: Option<&str>) -> Result<PinningVerifier, &'static str> {
+    let parse = |pem: &[u8]| -> Vec<CertificateDer<'static>> {
+        CertificateDer::pem_slice_iter(pem).map_while(|certificate| certificate.ok()).collect()
+    };
+    if let Some(pem) = ca {
+        let certificates = parse(pem.as_bytes());
+        return PinningVerifier::new(&certificates, &certificates).ok_or("the file of --ca has no certificate in PEM");
+    }
+    let system = system_authorities().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
+    PinningVerifier::new(&parse(&system), &[]).ok_or("this system trusts no certificate authority, so --ca is needed")
+}

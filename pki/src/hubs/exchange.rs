@@ -1,0 +1,110 @@
+//! Exchanges rosters and open parts with every saved hub.
+
+use std::collections::BTreeSet;
+
+use cresset_crypto::Verifier;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::packet::{PACKET_PARTS_MAX, Packet};
+use cresset_protocol::membership::proposals::{HubReport, PartDigest, ProposalMessage};
+use cresset_protocol::membership::roster::SignedRoster;
+
+use super::settings::{self, HubAccount};
+use super::{client, selection};
+use crate::clock;
+use crate::error::{PkiError, Result};
+
+/// Two messages suffice unless there are more rosters than fit into one. The limit stops a hub that never finishes.
+const MESSAGES_MAX: usize = 64;
+/// A hub's refusals are untrusted text, so only this many are shown, and each is cut.
+const REFUSALS_SHOWN_MAX: usize = 5;
+const REFUSAL_CHARS_MAX: usize = 200;
+
+/// What the hubs hold, and whether they took the officer's parts.
+#[derive(Default)]
+pub(crate) struct HubExchange {
+    /// The address of each hub that responded, with its unverified parts and its rosters.
+    pub(crate) packets: Vec<(String, Packet)>,
+    /// The hubs that refused nothing.
+    pub(crate) accepted_by: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Sends each saved hub what it lacks, and fetches what it has. A hub that fails is only a warning, because files still work.
+pub(crate) fn exchange(consortium: &ConsortiumId, chain: Option<&RosterChain>, own: &Packet) -> Result<HubExchange> {
+    let mut result = HubExchange::default();
+    for (address, account) in settings::read()? {
+        let (packet, report) = match with_hub(&address, &account, consortium, chain.cloned(), own) {
+            Ok(response) => response,
+            Err(error) => {
+                result.warnings.push(printable(&error.to_string()));
+                continue;
+            }
+        };
+        let refusals = report.refusals.iter().take(REFUSALS_SHOWN_MAX);
+        result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", printable(reason))));
+        if report.is_isolated {
+            result.warnings.push(format!(
+                "{address} is connected to no other hub: officers who use another hub need your packet as a file, and you need theirs"
+            ));
+        }
+        result.accepted_by.extend(report.refusals.is_empty().then(|| address.clone()));
+        result.packets.push((address, packet));
+    }
+    Ok(result)
+}
+
+/// Exchanges messages with one hub until neither side has more to send.
+pub(super) fn with_hub(
+    address: &str,
+    account: &HubAccount,
+    consortium: &ConsortiumId,
+    mut chain: Option<RosterChain>,
+    own: &Packet,
+) -> Result<(Packet, HubReport)> {
+    let failure = |cause: String| PkiError::Hub { address: address.to_owned(), cause };
+    let own = chain.as_ref().map(|chain| selection::carried(own, chain)).unwrap_or_default();
+    let mut refusals = BTreeSet::new();
+    // What the hub has or was already sent, so that nothing that it refuses is sent twice.
+    let mut at_hub = ProposalMessage::default();
+    let mut request = ProposalMessage::default();
+    request.known_rosters.extend(chain.iter().flat_map(|chain| chain.iter()).map(|roster| roster.digest()));
+    for _ in 0..MESSAGES_MAX {
+        let response = client::call(address, account, &request)?;
+        let is_roster_new = extend(&mut chain, consortium, &response.rosters)
+            .map_err(|error| failure(format!("its roster is refused: {error}")))?;
+        let report = response.report.unwrap_or_default();
+        refusals.extend(report.refusals.iter().take(REFUSALS_SHOWN_MAX).cloned());
+        at_hub.known_parts.extend(response.known_parts);
+        at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
+        at_hub.known_rosters.extend(response.known_rosters);
+        at_hub.known_rosters.extend(request.rosters.iter().map(|roster| roster_digest(&roster.body)));
+        request =
+            ProposalMessage::reply_to(&at_hub, own.parts().map(|part| (PartDigest::of(part), part)), chain.as_ref());
+        if !is_roster_new && request.parts.is_empty() && request.rosters.is_empty() {
+            // Each response repeats the open parts, so the last one has them all.
+            let parts: Packet = response.parts.into_iter().take(PACKET_PARTS_MAX).collect();
+            let packet = selection::received(&parts, &chain.ok_or_else(|| failure("it sent no roster".to_owned()))?);
+            return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), ..report }));
+        }
+    }
+    Err(failure(format!("it has not finished after {MESSAGES_MAX} messages")))
+}
+
+/// Verifies rosters from the confirmed consortium id on. Returns whether the chain grew.
+fn extend(chain: &mut Option<RosterChain>, consortium: &ConsortiumId, rosters: &[SignedRoster]) -> Result<bool> {
+    let newest = |chain: &RosterChain| chain.current().version();
+    let before = chain.as_ref().map(newest);
+    for roster in rosters {
+        match chain {
+            Some(chain) => drop(chain.accept(roster, clock::now(), &Verifier)?),
+            None => *chain = Some(RosterChain::found(consortium, roster, &Verifier)?),
+        }
+    }
+    Ok(chain.as_ref().map(newest) > before)
+}
+
+fn printable(text: &str) -> String {
+    text.chars().take(REFUSAL_CHARS_MAX).map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' }).collect()
+}

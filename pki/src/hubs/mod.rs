@@ -1,0 +1,12 @@
+//! An officer's connection to the hubs, which carry requests and proposals in place of files.
+//!
+//! A hub is trusted no more than the exchange folder.
+
+mod client;
+pub(crate) mod connect;
+mod exchange;
+mod selection;
+mod settings;
+
+pub(crate) use exchange::exchange;
+pub(crate) use settings::are_configured;

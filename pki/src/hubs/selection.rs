@@ -1,0 +1,67 @@
+//! Decides which parts go to a hub, and which are taken from one.
+
+use std::collections::BTreeSet;
+
+use cresset_crypto::Verifier;
+use cresset_protocol::codec;
+use cresset_protocol::ids::RosterVersion;
+use cresset_protocol::limits::{HUBS_MAX, OFFICERS_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
+use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
+use cresset_protocol::membership::proposals::{CARRIED_KINDS, CERTIFICATE_CHAIN};
+use cresset_protocol::membership::roster::RosterSignature;
+use cresset_protocol::membership::welcome::CertificateDer;
+use x509_cert::Certificate;
+use x509_cert::der::pem::LineEnding;
+use x509_cert::der::{Decode, EncodePem};
+
+use crate::applicant::Applicant;
+use crate::clock;
+
+/// The parts that hubs may carry: a request to join only with an officer's approval, and a proposal only with a signature.
+/// Hubs therefore neither learn of an applicant early, nor can they put a request or a proposal of their own before an officer.
+pub(super) fn carried(packet: &Packet, chain: &RosterChain) -> Packet {
+    let roster = chain.effective();
+    let consortium = roster.consortium();
+    let approved_request = |bytes: &[u8]| {
+        let body = Approval::from_bytes(bytes).ok()?.verify(&roster, clock::now(), &Verifier).ok()?;
+        (body.verdict == ApprovalVerdict::Approve).then_some(body.request)
+    };
+    let approved: BTreeSet<_> = packet.of_kind(PartKind::DECISION).filter_map(approved_request).collect();
+    let signatures = packet.of_kind(PartKind::SIGNATURE).take(OFFICERS_MAX);
+    let signatures: Vec<RosterSignature> =
+        signatures.filter_map(|bytes| codec::decode(bytes, STATEMENT_BYTES_MAX).ok()).collect();
+    let next = RosterVersion(chain.current().version().0.saturating_add(1));
+    let is_signed = |body: &&[u8]| {
+        let message = roster_signing_bytes(&consortium, next, &roster_digest(body));
+        signatures.iter().any(|signature| {
+            let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);
+            officer.is_some_and(|officer| officer.keys.verify(&Verifier, &message, &signature.signatures))
+        })
+    };
+    let signed: Vec<&[u8]> = packet.of_kind(PartKind::PROPOSAL).take(OFFICERS_MAX).filter(is_signed).collect();
+    let is_carried = |part: &&PacketPart| match part.kind {
+        PartKind::JOIN_REQUEST => {
+            Applicant::read(&part.bytes, &consortium).is_ok_and(|applicant| approved.contains(applicant.digest()))
+        }
+        PartKind::PROPOSAL => signed.contains(&part.bytes.as_slice()),
+        kind => CARRIED_KINDS.contains(&kind),
+    };
+    packet.parts().filter(is_carried).cloned().collect()
+}
+
+/// Turns a hub's parts into a packet as another key holder would have written it.
+pub(super) fn received(parts: &Packet, chain: &RosterChain) -> Packet {
+    let mut packet = carried(parts, chain);
+    packet.insert(PartKind::ROSTERS, chain.to_file().to_bytes());
+    for bytes in parts.of_kind(CERTIFICATE_CHAIN).take(HUBS_MAX) {
+        let certificates: Vec<CertificateDer> = codec::decode(bytes, STATEMENT_BYTES_MAX).unwrap_or_default();
+        for pem in certificates.iter().filter_map(|der| Certificate::from_der(&der.0).ok()?.to_pem(LineEnding::LF).ok())
+        {
+            packet.insert(PartKind::CERTIFICATE, pem.into_bytes());
+        }
+    }
+    packet
+}

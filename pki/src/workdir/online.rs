@@ -1,0 +1,80 @@
+//! Fetches from the connected hubs before an officer's work, and posts to them afterwards.
+
+use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
+
+use super::Workdir;
+use super::inbox::{Inbox, Origin, Source};
+use super::merge::MergedInput;
+use super::outcome::{ANY_HUB, Outcome};
+use super::state::saved_packet;
+use crate::error::{PacketError, Result};
+use crate::hubs::connect::ConnectArguments;
+use crate::report::CommandReport;
+use crate::{files, hubs};
+
+/// `cresset-pki connect`.
+pub(crate) fn connect(arguments: &ConnectArguments) -> Result<CommandReport> {
+    Workdir::require()?;
+    hubs::connect::run(arguments, &super::consortium()?.ok_or(PacketError::NoConsortium)?)
+}
+
+/// Like [`MergedInput::verify`], with what the hubs carry added to the inbox.
+pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
+    let Some(id) = super::consortium()?.filter(|_| hubs::are_configured()) else {
+        return MergedInput::verify(workdir, inbox, id_argument);
+    };
+    let fetched = hubs::exchange(&id, workdir.stored_chain(&id)?.as_ref(), &Packet::default())?;
+    for (address, packet) in fetched.packets {
+        let path = address.into();
+        inbox.sources.push(Source { path, origin: Origin::Hub, packet, is_single_file: false, is_outdated: false });
+    }
+    inbox.warnings.extend_from_slice(&fetched.warnings);
+    let mut input = MergedInput::verify(workdir, inbox, id_argument)?;
+    if let Some(state) = &mut input.state {
+        // These are also shown before signing: a hub that has failed may hold a rival proposal.
+        state.pending.warnings.extend(fetched.warnings);
+    }
+    Ok(input)
+}
+
+/// Saves the hubs' newest roster, so that `roster next` does not propose a version that is already taken.
+pub(super) fn fetch_roster(workdir: &Workdir) -> Result<()> {
+    if !hubs::are_configured() {
+        return Ok(());
+    }
+    let input = fetch_and_verify(workdir, Inbox::default(), None)?;
+    input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    input.state.map_or(Ok(()), |state| super::remember(&state.chain))
+}
+
+/// Posts the holder's packet. If a hub takes it, other officers and hubs no longer need the file.
+pub(super) fn post(workdir: &Workdir, outcome: &mut Outcome) -> Result<()> {
+    if !hubs::are_configured() {
+        return Ok(());
+    }
+    let Some(state) = MergedInput::load(workdir)?.state else { return Ok(()) };
+    let roster = state.roster();
+    // The other renewals in a packet are for the issuing CA.
+    let is_open = |part: &&PacketPart| {
+        part.kind != PartKind::RENEWAL
+            || state.pending.renewals.iter().any(|renewal| renewal.new_keys.is_some() && renewal.bytes == part.bytes)
+    };
+    let packet: Packet = saved_packet(workdir).parts().filter(is_open).cloned().collect();
+    let mut posted = hubs::exchange(&roster.consortium(), Some(&state.chain), &packet)?;
+    posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
+    outcome.warnings.append(&mut posted.warnings);
+    if posted.accepted_by.is_empty() {
+        return Ok(());
+    }
+    let addresses = posted.accepted_by.join(", ");
+    if outcome.remove_reader(ANY_HUB) {
+        outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
+    }
+    // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
+    let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
+    if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_reader(&officer.role)) {
+        let file = files::shown(&workdir.packet_path());
+        outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
+    }
+    Ok(())
+}
