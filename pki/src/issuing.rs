@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_cli::deadlines::DeadlineKind;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::p384_spki_digest;
@@ -29,7 +30,7 @@ use crate::{clock, files, newest};
 const REGISTER: &str = "issued";
 pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
 /// How long before the issuing CA's certificate expires warnings begin.
-const WARN_SECONDS: u64 = 365 * DAY;
+const WARN_SECONDS: u64 = DeadlineKind::IssuingCa.notice_days() * DAY;
 
 /// The issuing CA.
 #[derive(Clone, Debug, Args)]

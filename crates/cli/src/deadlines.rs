@@ -197,9 +197,10 @@ impl Deadline {
     pub fn finding(&self, now: UnixSeconds) -> String {
         let timestamp = i64::try_from(self.at).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
         let date = timestamp.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d").to_string();
-        let when = match self.at.saturating_sub(now.0).div_ceil(DAY_S) {
-            0 => format!("expired on {date}"),
-            1 => format!("expires on {date}, within a day"),
+        let when = match self.at.saturating_sub(now.0) / DAY_S {
+            _ if now.0 >= self.at => format!("expired on {date}"),
+            0 => format!("expires on {date}, within a day"),
+            1 => format!("expires on {date}, in 1 day"),
             days => format!("expires on {date}, in {days} days"),
         };
         match &self.cause {

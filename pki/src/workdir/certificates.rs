@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cresset_cli::FileKind;
+use cresset_cli::deadlines::DeadlineKind;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::p384_spki_digest;
@@ -26,7 +27,7 @@ use crate::issuing::{self, PEM_BYTES_MAX};
 /// How many days before expiry the issuing CA renews a hub's certificate.
 pub(super) const HUB_RENEWAL_DAYS: u64 = 30;
 /// How many days before expiry the issuing CA asks the root for its own next certificate.
-pub(super) const ISSUING_RENEWAL_DAYS: u64 = 365;
+const ISSUING_RENEWAL_DAYS: u64 = DeadlineKind::IssuingCa.notice_days();
 
 #[derive(Default)]
 pub(super) struct KnownCertificates {

@@ -1,10 +1,11 @@
 //! Collects expiry dates from the key holder's files.
 
+use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_protocol::ids::UnixSeconds;
 
 use super::Workdir;
-use super::certificates::{HUB_RENEWAL_DAYS, ISSUING_RENEWAL_DAYS};
-use super::state::{ConsortiumState, ROSTER_RENEWAL_DAYS};
+use super::certificates::HUB_RENEWAL_DAYS;
+use super::state::ConsortiumState;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::ISSUING;
 use crate::certificate::{not_after, parse_crl};
@@ -12,72 +13,42 @@ use crate::clock::DAY;
 use crate::issuing::PEM_BYTES_MAX;
 use crate::{clock, crl, files};
 
-const ISSUING_CONTINUES: &str = "the issuing CA runs `cresset-pki continue`";
-
-/// Something that needs action by a date.
-pub(super) struct ExpiryReminder {
-    pub(super) at: UnixSeconds,
-    pub(super) what: String,
-    /// Who must act before the date, and how.
-    pub(super) remedy: String,
-    /// How many days in advance `status` warns.
-    notice_days: u64,
-}
-
-impl ExpiryReminder {
-    pub(super) fn is_due(&self, now: UnixSeconds) -> bool {
-        self.at.0 < now.0.saturating_add(self.notice_days * DAY)
-    }
-
-    pub(super) fn line(&self, now: UnixSeconds) -> String {
-        let when = match self.at.0.checked_sub(now.0) {
-            Some(left) => format!("in {} days", left / DAY),
-            None => "OVERDUE".to_owned(),
-        };
-        format!("  {}  {when:<12}  {}", clock::date(self.at), self.what)
-    }
-}
-
-/// Returns all expiry reminders, earliest first.
-pub(super) fn all(workdir: &Workdir, state: &ConsortiumState) -> Vec<ExpiryReminder> {
-    let roster = state.roster();
-    let mut all = Vec::new();
-    let mut add = |at, notice_days, what: String, remedy: &str| {
-        all.push(ExpiryReminder { at, what, remedy: remedy.to_owned(), notice_days });
+/// One row of the list of dates.
+pub(super) fn line(deadline: &Deadline, now: UnixSeconds) -> String {
+    let when = match deadline.at.checked_sub(now.0) {
+        Some(left) => format!("in {} days", left / DAY),
+        None => "OVERDUE".to_owned(),
     };
-    add(roster.body().expires, ROSTER_RENEWAL_DAYS, "the roster".to_owned(), "an officer runs `cresset-pki continue`");
+    format!("  {}  {when:<12}  {}", clock::date(UnixSeconds(deadline.at)), deadline.what())
+}
+
+/// Returns all deadlines, earliest first.
+pub(super) fn all(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
+    let roster = state.roster();
+    let mut all = vec![Deadline::of_roster(roster.body())];
+    // Only the issuing CA's register is sure to have the newest certificate.
+    let known = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
     for hub in roster.active_hubs() {
-        let domain = &hub.domain;
-        if let Some(at) = hub.vet_again {
-            let remedy = format!("vet it, then an officer runs `cresset-pki roster next --vetted {domain}=DATE`");
-            add(at, 30, format!("vetting of {domain}"), &remedy);
-        }
-        if let [_, .., last] = hub.encryption_keys.as_slice() {
-            add(last.active_from, 30, format!("supply of encryption keys of {domain}"), "the hub runs `cresset renew`");
-        }
+        all.extend(Deadline::of_hub(hub));
         if let Some(at) = state.certificates.of_hub(hub).map(not_after) {
-            // Only the issuing CA's register is sure to have the newest certificate.
-            let known = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
-            add(at, HUB_RENEWAL_DAYS, format!("certificate of {domain}{known}"), ISSUING_CONTINUES);
+            all.push(Deadline::new(DeadlineKind::Certificate, &format!("{}{known}", hub.domain), at));
         }
     }
     for associate in &roster.body().associates {
-        add(associate.vet_again, 30, format!("vetting of {}", associate.name), "it must apply again");
+        all.push(Deadline::new(DeadlineKind::Vetting, &associate.name, associate.vet_again));
     }
-
     if let Some(root) = &state.certificates.root {
-        add(not_after(root), 365, "certificate of the root".to_owned(), "replace the root");
+        all.push(Deadline::new(DeadlineKind::Root, "", not_after(root)));
     }
     if let Some(issuing) = &state.certificates.issuing {
-        add(not_after(issuing), ISSUING_RENEWAL_DAYS, "certificate of the issuing CA".to_owned(), ISSUING_CONTINUES);
+        all.push(Deadline::new(DeadlineKind::IssuingCa, "", not_after(issuing)));
         let pem = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX).ok();
         let list = pem.and_then(|pem| parse_crl(&pem, issuing).ok());
         if let Some(until) = list.and_then(|list| list.tbs_cert_list.next_update) {
-            let at = UnixSeconds(until.to_unix_duration().as_secs());
-            add(at, 2, "the revocation list".to_owned(), "the issuing CA runs `cresset-pki crl`");
+            all.push(Deadline::new(DeadlineKind::RevocationList, "", UnixSeconds(until.to_unix_duration().as_secs())));
         }
     }
-    all.sort_by_key(|expiry| expiry.at);
+    all.sort_by_key(|deadline| deadline.at);
     all
 }
 
@@ -93,11 +64,7 @@ pub(super) fn unknown(state: &ConsortiumState) -> Vec<String> {
 /// A warning for each date that is due, and one for the hubs whose certificates may be due without this holder knowing.
 pub(super) fn warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String> {
     let now = clock::now();
-    let describe = |one: ExpiryReminder| {
-        let verb = if one.at < now { "ended" } else { "ends" };
-        format!("{} {verb} on {}: {}", one.what, clock::date(one.at), one.remedy)
-    };
-    let mut warnings: Vec<_> = all(workdir, state).into_iter().filter(|one| one.is_due(now)).map(describe).collect();
+    let mut warnings: Vec<_> = all(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
     // A hub's first certificate is no older than its admission.
     let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * DAY);
     let earlier = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_cli::deadlines::DeadlineKind;
 use cresset_crypto::encryption_key_id;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::membership::digest::p384_spki_digest;
@@ -25,7 +26,7 @@ use crate::error::Result;
 use crate::{files, issue, packet};
 
 /// How many days before expiry `continue` proposes to renew the roster.
-pub(super) const ROSTER_RENEWAL_DAYS: u64 = 60;
+const ROSTER_RENEWAL_DAYS: u64 = DeadlineKind::Roster.notice_days();
 
 pub(super) struct ConsortiumState {
     pub(super) chain: RosterChain,

@@ -34,12 +34,12 @@ pub(crate) fn run() -> Result<CommandReport> {
         let all = expiry::all(&workdir, state);
         let shown: Vec<_> = all.iter().enumerate().filter(|(at, one)| *at < DATES_SHOWN || one.is_due(now)).collect();
         lines.push("Expiry dates".to_owned());
-        lines.extend(shown.iter().map(|(_, one)| one.line(now)));
+        lines.extend(shown.iter().map(|(_, one)| expiry::line(one, now)));
         lines.extend((all.len() > shown.len()).then(|| format!("  and {} later ones", all.len() - shown.len())));
         unknown = expiry::unknown(state);
         lines.extend(unknown.iter().map(|what| format!("  {:<24}  {what}", "unknown")));
         lines.extend((!unknown.is_empty()).then(|| "  The issuing CA's packet has the unknown dates.".to_owned()));
-        dates.extend(all.iter().map(|one| json!({ "what": one.what, "at": one.at.0, "due": one.is_due(now) })));
+        dates.extend(all.iter().map(|one| json!({ "what": one.what(), "at": one.at, "due": one.is_due(now) })));
     }
     lines.extend(outlook.lines());
     lines.push(outlook.next_line());
