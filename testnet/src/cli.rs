@@ -13,9 +13,9 @@ use crate::full_size;
 use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    attachments, desk, disk_loss, early_warning, files, firewalls, first_light, fork, formats, history, large,
-    matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing, ten_years,
-    token_faults, transfer_ring, transfers, upgrade, withdrawal,
+    attachments, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light, fork, formats, history,
+    large, matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing,
+    ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
@@ -194,6 +194,8 @@ enum Scenario {
     Large,
     /// Operators handle delayed publishes, plan approvals, open questions and the review queue.
     Desk,
+    /// What operators are told about absent hubs, queued releases, a wrong clock and an expired roster.
+    Diagnosis,
     /// Two hubs that only dial, one of them through Squid, exchange TLP:RED and an attachment through a carrier.
     Firewalls,
     /// Ordinary files at two hubs: a feed directory, the operator's label, and an event that turns TLP:RED.
@@ -271,6 +273,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Restrictions, dir, keep, .. } => {
             in_directory(dir, "restrictions", keep, restrictions::run)
+        }
+        Command::Scenario { scenario: Scenario::Diagnosis, dir, keep, .. } => {
+            in_directory(dir, "diagnosis", keep, diagnosis::run)
         }
         Command::Scenario { scenario: Scenario::Firewalls, dir, keep, .. } => {
             in_directory(dir, "firewalls", keep, firewalls::run)

@@ -113,7 +113,7 @@ fn officers_see_certificate_dates_or_learn_that_they_are_unknown() {
     let mut machines = Machines::founded();
     machines.join("AT");
     machines.run("officer-1", "continue ../issuing/exchange/issuing.packet");
-    for (day, date) in [(85, "ends on"), (91, "OVERDUE")] {
+    for (day, date) in [(85, "expires on"), (91, "OVERDUE")] {
         machines.go_to_day(day);
         for (holder, expected) in [("officer-3", "unknown"), ("officer-1", date), ("issuing", "Next: you run")] {
             let (status, _) = machines.expect(holder, "status", 0);

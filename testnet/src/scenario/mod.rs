@@ -2,6 +2,7 @@
 
 pub(crate) mod attachments;
 pub(crate) mod desk;
+pub(crate) mod diagnosis;
 pub(crate) mod disk_loss;
 pub(crate) mod early_warning;
 pub(crate) mod files;

@@ -1,0 +1,95 @@
+//! What operators are told about absent hubs, queued releases, a wrong clock and an expired roster.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::founding;
+use crate::network::Network;
+use crate::preload::ShiftedClock;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
+use crate::topology::Topology;
+
+const AUSTRIA: usize = 0;
+const LUXEMBOURG: usize = 1;
+const ESTONIA: usize = 2;
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+const DEADLINE: Duration = Duration::from_secs(90);
+const QUEUED: &str = "queued for LU, which is not connected";
+
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let clock = ShiftedClock::create(directory)?.for_all_programs();
+    let mut shifted = programs.clone();
+    shifted.clock = Some(clock.clone());
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let story = StepReporter::new();
+    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
+
+    story.step("Releases to Luxembourg are queued until it returns", || queued(&mut network, directory))?;
+    story.step("Estonia's clock is 20 minutes ahead, and only Estonia fails", || {
+        network.stop(ESTONIA)?;
+        clock.set_to(clock.now()? + 20 * 60)?;
+        network.set_programs(ESTONIA, &shifted);
+        network.restart(ESTONIA)?;
+        wait_for_text(&mut network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
+        wait_for_text(&mut network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
+        network.stop(LUXEMBOURG)?;
+        wait_for_text(&mut network, ESTONIA, "doctor", 0, "either clock may be wrong")
+    })?;
+    story.step("Estonia reaches nobody, and says why", || {
+        network.stop(AUSTRIA)?;
+        wait_for_text(&mut network, ESTONIA, "doctor", 1, "no other hub is connected")?;
+        wait_for_text(&mut network, ESTONIA, "peers", 0, &format!(":{}, last tried", topology.hubs[AUSTRIA].port))
+    })?;
+    story.step("A roster of five days expires", || {
+        let roster = founding::change_roster(&programs, &topology, &consortium, 2, &["--renew", "--days", "5"])?;
+        network.hub(ESTONIA).import_roster(&roster)?;
+        wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expires on")?;
+        network.stop(ESTONIA)?;
+        clock.set_ahead(25)?;
+        wait_for_text(&mut network, ESTONIA, "doctor", 1, "the roster expired on")?;
+        network.restart(ESTONIA)?;
+        wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expired on")?;
+        network.wait(ESTONIA, "a line in the service log", DEADLINE, |hub| {
+            Ok(std::fs::read_to_string(hub.site.log())?.contains("the roster expired on").then_some(()))
+        })
+    })?;
+    network.stop_all()
+}
+
+fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    network.stop(LUXEMBOURG)?;
+    wait_for_text(network, AUSTRIA, "status", 0, "is not connected")?;
+    let file = directory.join("capture.bin");
+    std::fs::write(&file, [0_u8; 1_024])?;
+    let path = file.to_str().context("the directory's name is not UTF-8")?;
+    let add = ["attachment", "add", path, "--kind", "capture", "--label", "green", "--to", "LU,EE"];
+    let alert =
+        |label| ["alert", "send", "--title", "Intrusion", "--severity", "high", "--label", label, "--to", "LU,EE"];
+    for (arguments, expected) in [
+        (add.to_vec(), format!("It is {QUEUED}.")),
+        (alert("red").to_vec(), format!("sent to EE, and {QUEUED}.")),
+        (alert("green").to_vec(), format!("{QUEUED}; another hub may pass it on.")),
+    ] {
+        let text = network.hub(AUSTRIA).text(&arguments)?;
+        ensure!(text.contains(&expected), "no `{expected}` in\n{text}");
+    }
+    wait_for_text(network, AUSTRIA, "doctor", 0, &format!("1 object {QUEUED}"))?;
+    network.restart(LUXEMBOURG)?;
+    wait_for_text(network, AUSTRIA, "--json status", 0, "\"queued\": []")
+}
+
+/// Waits until a command ends with `code` and prints `expected`, wherever its lines are wrapped.
+fn wait_for_text(network: &mut Network<'_>, hub: usize, command: &str, code: i32, expected: &str) -> Result<()> {
+    network.wait(hub, &format!("`{command}` to say `{expected}`"), DEADLINE, |hub| {
+        let text = String::from_utf8(hub.run(&Vec::from_iter(command.split(' ')), &[code])?.stdout)?;
+        ensure!(Vec::from_iter(text.split_whitespace()).join(" ").contains(expected), "it says:\n{text}");
+        Ok(Some(()))
+    })
+}
