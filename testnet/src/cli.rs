@@ -104,7 +104,7 @@ enum Command {
         /// hubs of different releases side by side. In `bridged`, the partner runs them.
         #[arg(long, value_name = "DIRECTORY")]
         from: Vec<PathBuf>,
-        /// Directory with the frozen releases whose data `upgrade` opens; testnet/releases by default.
+        /// Directory with the frozen releases whose data `upgrade` and `adoption` open; testnet/releases by default.
         #[arg(long, value_name = "DIRECTORY")]
         releases: Option<PathBuf>,
     },
@@ -214,6 +214,8 @@ enum Scenario {
     Matching,
     /// A rolling upgrade of three publishing hubs, and an upgrade from each frozen release, with audits.
     Upgrade,
+    /// The consortium of release 0.3.0 adopts the issuing service, carried proposals, history and a new root.
+    Adoption,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
     Withdrawal,
     /// Restrictions made after a backup survive a restore, or the operator is told to repeat them.
@@ -319,6 +321,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Matching, dir, keep, .. } => {
             in_directory(dir, "matching", keep, matching::run)
+        }
+        Command::Scenario { scenario: Scenario::Adoption, dir, keep, releases, .. } => {
+            in_directory(dir, "adoption", keep, |directory| ten_years::adoption::run(directory, releases.as_deref()))
         }
         Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, releases, .. } => {
             in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))

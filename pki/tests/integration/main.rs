@@ -7,6 +7,7 @@ mod ceremony;
 mod certificates;
 mod consortium;
 mod hostile;
+mod hubs;
 mod issuing_path;
 mod openings;
 mod packets;

@@ -9,6 +9,7 @@ use cresset_test_support::ports;
 use serde_json::Value;
 
 use super::people::{Person, Work};
+use crate::founding::{change_roster, roster_file};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{Daemon, DaemonLifetime, Programs};
@@ -74,6 +75,75 @@ impl<'a> Consortium<'a> {
         };
         consortium.start_desk()?;
         consortium.finish_task("Found", 10, 8)?;
+        Ok(consortium)
+    }
+
+    /// Takes over the key holders and the first `count` hubs of an unpacked release.
+    pub(super) fn adopt(
+        programs: &'a Programs,
+        topology: &'a Topology,
+        story: &'a StepReporter,
+        count: usize,
+    ) -> Result<Self> {
+        let id = topology.consortium.clone().context("the archive names no consortium")?;
+        let desk_port = ports::take()?;
+        let mut options = vec![format!("--desk=127.0.0.1:{desk_port}@{NETWORK}"), "--roles=EE=carrier".to_owned()];
+        options.extend(
+            topology.hubs[..count]
+                .iter()
+                .map(|site| format!("--endpoints={}=127.0.0.1:{}@{NETWORK}", site.country, site.port)),
+        );
+        let archived = (1..).take_while(|version| roster_file(topology, *version).exists()).last();
+        let roster_version = archived.context("the archive has no roster")? + 1;
+        // This uses the commands of the old release: `roster next`, `sign` and `assemble`.
+        let roster = change_roster(
+            programs,
+            topology,
+            &id,
+            roster_version,
+            &Vec::from_iter(options.iter().map(String::as_str)),
+        )?;
+
+        let work = Work::new(programs, &topology.root)?;
+        let person = |role: &'static str, directory: &str| -> Result<Person> {
+            let person = Person::new(role, topology.root.join(directory))?;
+            fs::copy(person.directory.join("keyholder.toml"), person.directory.join("holder.toml"))?;
+            let options = format!("../ceremony/root.pem ../ceremony/issuing.pem --role {role} --consortium {id}");
+            work.pki_with(&person, "init", &roster, &options)?;
+            Ok(person)
+        };
+        let officer = |role: &'static str| person(role, role);
+        let officers = [officer("officer-1")?, officer("officer-2")?, officer("officer-3")?];
+        let issuing = person("issuing", "issuing-authority")?;
+        let root = person("root", "root-authority")?;
+        let network = Network::stopped(programs, topology, DaemonLifetime::Story);
+        let mut consortium = Self {
+            id,
+            network,
+            programs,
+            topology,
+            story,
+            work,
+            officers,
+            issuing,
+            root,
+            desk_port,
+            desk: None,
+            roster_version,
+        };
+        consortium.start_desk()?;
+        for (n, site) in topology.hubs[..count].iter().enumerate() {
+            consortium.network.restart(n)?;
+            consortium.network.hub(n).import_roster(&roster)?;
+            consortium.network.stop(n)?;
+            // Only now may the hub dial: the archived roster has the ports of another machine.
+            let config = fs::read_to_string(site.config())?;
+            fs::write(site.config(), config.replace(&format!("{:?}", site.network), &format!("{NETWORK:?}")))?;
+            consortium.network.restart(n)?;
+        }
+        consortium.network.wait_until_connected()?;
+        consortium.officers.iter().try_for_each(|officer| consortium.connect(officer, officer.role))?;
+        consortium.finish_task("Set up working directories, the issuing service and accounts", 12, 11)?;
         Ok(consortium)
     }
 

@@ -1,5 +1,6 @@
 //! Ten years of a consortium on a shifted clock, run only with the commands of the guides.
 
+pub(crate) mod adoption;
 mod consortium;
 mod people;
 

@@ -1,0 +1,55 @@
+//! The consortium that release 0.3.0 founded and stored follows the upgrade guide, without being founded again.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::consortium::{AUSTRIA, Consortium, DEADLINE};
+use crate::process::Programs;
+use crate::release::{PARTNER_ROSTER, UnpackedRelease};
+use crate::story::StepReporter;
+use crate::topology::HubSite;
+use crate::{audit, fixture};
+
+const RELEASE: &str = "2b8a072";
+const LUXEMBOURG: usize = 1;
+const PORTUGAL: usize = 3;
+const DAY_SECONDS: i64 = 86_400;
+
+/// `releases` holds the frozen releases.
+pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
+    let release = releases.unwrap_or(Path::new("testnet/releases")).join(RELEASE);
+    let UnpackedRelease { mut topology, programs, .. } =
+        UnpackedRelease::create(&Programs::with_keys_in_files()?, &std::path::absolute(release)?, directory)?;
+    topology.hubs.push(HubSite::create(directory, "PT", "Portugal")?);
+    let clock = programs.clock.as_ref().context("the programs have no clock")?;
+    let story = StepReporter::new();
+    let mut consortium = story.step("Name the issuing service and a carrier, and connect the officers", || {
+        Consortium::adopt(&programs, &topology, &story, PORTUGAL)
+    })?;
+    story.step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate(&[LUXEMBOURG]))?;
+    story.step("Portugal joins, and gets history", || {
+        let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
+        consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
+        consortium.network.wait(AUSTRIA, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+        consortium.join(PORTUGAL)?;
+        consortium.network.wait(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
+    })?;
+    story.step("A new root, under which all certificates renew", || {
+        consortium.replace_root()?;
+        let hubs = consortium.network.running();
+        consortium.expect_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
+        consortium.network.crash_all()?;
+        consortium.network.wait_until_connected()
+    })?;
+    story.step("The audit, from the first leaf", || {
+        let until = clock.now()?.cast_unsigned();
+        clock.skip_a_slot()?;
+        let bundles = directory.join("new-bundles");
+        let partner = directory.join(PARTNER_ROSTER);
+        audit::wait_until_witnessed(&programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
+        story.say("WITNESSED.");
+        Ok(())
+    })?;
+    consortium.network.stop_all()
+}
