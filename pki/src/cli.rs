@@ -14,6 +14,7 @@ use crate::offer::OfficerCommand;
 use crate::policy::PolicyCommand;
 use crate::request::{ApproveArguments, RejectArguments};
 use crate::review::ReviewArguments;
+use crate::root::commands::RootCommand;
 use crate::roster::RosterCommand;
 use crate::suspend::{ReinstateArguments, SuspendArguments};
 use crate::token::TokenCommand;
@@ -64,6 +65,9 @@ pub(crate) enum Command {
     /// Renew the issuing CA's own certificate.
     #[command(subcommand)]
     Issuing(IssuingCommand),
+    /// Replace the root key.
+    #[command(subcommand)]
+    Root(RootCommand),
     /// Revoke certificates, and write the revocation list.
     Crl(CrlArguments),
     /// Run the service at which hubs renew their certificates automatically.

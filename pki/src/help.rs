@@ -8,7 +8,7 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         ("Found a consortium", &["token", "ceremony"]),
         ("Admit members", &["review", "approve", "reject", "officer", "associate"]),
         ("Change the roster", &["roster", "policy", "suspend", "reinstate"]),
-        ("Certificates", &["issue", "crl", "desk", "issuing"]),
+        ("Certificates", &["issue", "crl", "desk", "issuing", "root"]),
         ("Look at files", &["inspect"]),
     ],
     examples: &[
@@ -52,6 +52,8 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         "cresset-pki desk --issuing holder.toml --listen 0.0.0.0:7480",
         "cresset-pki issuing request --issuing holder.toml -o exchange/issuing.request",
         "cresset-pki issuing certify exchange/issuing.request --root holder.toml -o exchange/issuing.pem",
+        "cresset-pki root offer --root holder.toml -o exchange/root.offer",
+        "cresset-pki root hand-over exchange/root.offer --root holder.toml -o exchange/root.handover",
         "cresset-pki inspect exchange/hub-at.request",
     ],
 };

@@ -67,6 +67,7 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
         welcome,
         offer,
         endorsement,
+        crate::root::review::inspect,
         proven_leaf,
         body,
         twins,

@@ -36,6 +36,7 @@ mod report;
 mod request;
 mod review;
 mod revocations;
+mod root;
 mod roster;
 mod suspend;
 mod token;
@@ -86,6 +87,7 @@ fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
         Command::Reject(arguments) => request::reject(arguments),
         Command::Issue(arguments) => issue::run(arguments),
         Command::Issuing(command) => issuing_renewal::run(command),
+        Command::Root(command) => root::commands::run(command),
         Command::Crl(arguments) => crl::run(arguments),
         Command::Desk(arguments) => desk::run(arguments),
         Command::Roster(command) => roster::run(command, workdir.map(|workdir| workdir.exchange.as_path())),

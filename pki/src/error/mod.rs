@@ -146,6 +146,12 @@ pub(crate) enum PkiError {
     Serve { address: std::net::SocketAddr, source: std::io::Error },
     #[error("the token or the certificate file does not match the {0}")]
     WrongAuthority(&'static str),
+    #[error("the new root's key is or was the consortium's root key; use an empty token in a new directory")]
+    RootKeyReused,
+    #[error(
+        "the offer of a new root certifies a different issuing CA than your issuing.pem; both root holders need the issuing CA's current files"
+    )]
+    RootOfferMismatch,
     #[error("the chain belongs to consortium {found}, not {expected}")]
     OtherConsortium { expected: String, found: String },
     #[error("cannot create the certificate: {0}")]

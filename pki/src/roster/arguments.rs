@@ -91,6 +91,9 @@ pub(crate) struct NextArguments {
     /// Where hubs renew their certificates: `HOST:PORT[@NETWORK]` of `cresset-pki desk`, or `manual`.
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) desk: Option<CertificateRenewal>,
+    /// Replace the root key: the file from `cresset-pki root hand-over`. Cuts off hubs that run 0.3.0 or earlier.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) new_root: Option<PathBuf>,
     /// Extend the validity of the roster, with no other change.
     #[arg(long)]
     pub(crate) renew: bool,

@@ -14,11 +14,11 @@ use super::{changes, sign};
 use crate::authority::ROOT_KEY;
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{CertificateError, parse_pem};
-use crate::error::Result;
+use crate::error::{PkiError, Result};
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::{clock, consent, files, membership, newest, packet};
+use crate::{clock, consent, files, membership, newest, packet, root};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
@@ -27,14 +27,23 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     let before = chain.effective();
     let bytes = packet::read_body(&arguments.body)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
+    root::review::check_proposal(&chain, &body, &bytes)?;
     let digest = roster_digest(&bytes);
     let holder = Keyholder::open(&arguments.root)?;
     newest::check(&holder, &chain)?;
     sign::show(&body, digest, &changes::proposed(&chain, &body, &bytes));
     consent::ask("Sign this version with the root key?", arguments.yes)?;
 
-    let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
-    let root_certificate = certificate.to_der().map_err(CertificateError::from)?;
+    let root_certificate = match chain.ca_certificates() {
+        Some(carried) => carried.root.clone(),
+        None => {
+            let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
+            certificate.to_der().map_err(CertificateError::from)?
+        }
+    };
+    if root::handover::held_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
+        return Err(PkiError::WrongAuthority("current root: this root key has been replaced"));
+    }
     let store = holder.store()?;
     let mut journal = SigningJournal::open(&holder.directory)?;
     journal.commit(body.version, digest)?;

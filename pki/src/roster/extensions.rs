@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{GroupId, HubId, UnixSeconds};
 use cresset_protocol::membership::extensions::{CertificateRenewal, HistoryGrant, RosterExtensions};
+use cresset_protocol::membership::root_handover::RootHandover;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use sha2::{Digest, Sha256};
 
 use super::arguments::{NextArguments, PartnerChanges};
 use super::partners;
-use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::report::short_hex;
+use crate::{clock, root};
 
 /// Changes to the extension fields. `None` keeps a field as it is.
 #[derive(Debug, Default)]
@@ -22,6 +23,8 @@ pub(crate) struct ExtensionChanges {
     pub(crate) history_from: Option<UnixSeconds>,
     /// The sharing groups whose history the version grants.
     pub(crate) history_groups: BTreeSet<GroupId>,
+    /// Replaces the root. The encoded body then pins the new one.
+    pub(crate) root: Option<RootHandover>,
 }
 
 /// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
@@ -45,7 +48,8 @@ pub(super) fn encode_requested(
     if history_from.is_some() && admitted(&chain.effective(), body).is_empty() {
         return Err(PkiError::Needs("--request for a new hub, to which `--history-from DATE` applies,"));
     }
-    let changes = ExtensionChanges { renewal: arguments.desk.clone(), history_from, history_groups };
+    let root = arguments.new_root.as_deref().map(root::commands::read_handover).transpose()?;
+    let changes = ExtensionChanges { renewal: arguments.desk.clone(), history_from, history_groups, root };
     encode(chain, body, &changes, &arguments.partners)
 }
 
@@ -58,14 +62,19 @@ fn encode(
     let before = chain.effective();
     let mut fields = before.extensions().clone();
     fields.renewal = changes.renewal.clone().or(fields.renewal);
-    fields.root = None;
+    fields.root.clone_from(&changes.root);
     fields.history_groups.clone_from(&changes.history_groups);
     fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
     if let Some(from) = changes.history_from {
         fields.history.extend(admitted(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
         fields.history.sort_by_key(|grant| grant.hub);
     }
-    Ok(fields.append_to(&partners::encode_changed(chain, body, partner_changes)?)?)
+    let root_certificate =
+        changes.root.as_ref().map_or(body.root_certificate, |handover| handover.terms.new.root_digest());
+    let body = RosterBody { root_certificate, ..body.clone() };
+    let bytes = fields.append_to(&partners::encode_changed(chain, &body, partner_changes)?)?;
+    root::review::check_proposal(chain, &body, &bytes)?;
+    Ok(bytes)
 }
 
 /// The hubs that `body` lists for the first time.
@@ -90,6 +99,7 @@ pub(super) fn change_lines(old: &RosterExtensions, new: &RosterExtensions, body:
     if old.renewal != new.renewal {
         lines.push(format!("~ certificate renewal: {} -> {}", renewal_text(old), renewal_text(new)));
     }
+    lines.extend(new.root.iter().flat_map(|handover| root::review::change_lines(handover, body.issued)));
     for id in &new.history_groups {
         lines.push(format!(
             "+ history of sharing group {id}: its members get its objects since its `history from` date"

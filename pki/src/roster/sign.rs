@@ -35,6 +35,7 @@ pub(crate) fn present(
     let prev = chain.effective();
     newest::check(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
+    crate::root::review::check_proposal(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
     officer::check_is_among_officers(holder, if is_rescue { &body.officers } else { &prev.body().officers })?;
     let changes = changes::proposed(chain, &body, bytes);

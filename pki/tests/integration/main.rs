@@ -12,6 +12,7 @@ mod issuing_path;
 mod openings;
 mod packets;
 mod partners;
+mod root;
 mod roster_life;
 mod softtoken;
 mod support;

@@ -1,0 +1,47 @@
+//! The public files `root.pem` and `issuing.pem`, which follow the roster when it replaces the root.
+
+use std::path::Path;
+
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::root_handover::CaCertificates;
+use x509_cert::der::Encode;
+
+use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
+use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, to_pem};
+use crate::error::{PkiError, Result};
+use crate::files;
+
+const PEM_BYTES_MAX: usize = 64 << 10;
+
+/// The certificates under the roster's root: those in `folder`, or else those that the chain carries. They may have expired.
+pub(crate) fn current(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
+    read(chain, folder).or_else(|error| chain.ca_certificates().cloned().ok_or(error))
+}
+
+/// Brings the files in `folder` up to date after a replacement of the root. Returns whether they changed.
+pub(crate) fn install(chain: &RosterChain, folder: &Path) -> Result<bool> {
+    let Some(carried) = chain.ca_certificates().filter(|_| read(chain, folder).is_err()) else { return Ok(false) };
+    files::write(&folder.join(ROOT_FILE), to_pem(&[&carried.root])?.as_bytes())?;
+    // The new root may already have renewed the issuing CA's certificate.
+    if read(chain, folder).is_err() {
+        files::write(&folder.join(ISSUING_FILE), to_pem(&[&carried.issuing])?.as_bytes())?;
+    }
+    Ok(true)
+}
+
+fn read(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
+    let der = |name: &str| -> Result<Vec<u8>> {
+        let certificate = parse_pem(&files::read(&folder.join(name), PEM_BYTES_MAX)?)?;
+        Ok(certificate.to_der().map_err(CertificateError::from)?)
+    };
+    let found = CaCertificates { root: der(ROOT_FILE)?, issuing: der(ISSUING_FILE)? };
+    if found.root_digest() != chain.effective().body().root_certificate {
+        return Err(PkiError::WrongAuthority("root certificate of the roster"));
+    }
+    let root = parse(&found.root)?;
+    let issuing = parse(&found.issuing)?;
+    // Expired certificates must remain replaceable, so check them at the last moment when both were valid.
+    let last_valid = not_after(&root).min(not_after(&issuing));
+    check_issued(&issuing, &root, last_valid)?;
+    Ok(found)
+}

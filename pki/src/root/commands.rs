@@ -1,0 +1,86 @@
+//! `cresset-pki root`: the steps of a replacement as single commands, for key holders without a working directory.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_protocol::codec;
+use cresset_protocol::membership::root_handover::RootHandover;
+use serde_json::json;
+
+use super::{certificates, handover, review};
+use crate::error::{PkiError, Result};
+use crate::keyholder::Keyholder;
+use crate::membership::ChainArguments;
+use crate::report::CommandReport;
+use crate::{consent, files, membership};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RootCommand {
+    /// Create a new root on another token, and offer it as the successor.
+    Offer(RootArguments),
+    /// Agree to the successor with the old root. The officers then decide.
+    HandOver {
+        /// The file from `cresset-pki root offer`.
+        offer: PathBuf,
+        #[command(flatten)]
+        arguments: RootArguments,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RootArguments {
+    #[command(flatten)]
+    chain: ChainArguments,
+    /// Configuration of your root's key store.
+    #[arg(long, value_name = "CONFIG")]
+    root: PathBuf,
+    /// Directory with the current root.pem and issuing.pem.
+    #[arg(long, value_name = "DIRECTORY")]
+    ceremony: PathBuf,
+    /// Where to write the result.
+    #[arg(long, short, value_name = "FILE")]
+    out: PathBuf,
+}
+
+pub(crate) fn run(command: &RootCommand) -> Result<CommandReport> {
+    let (RootCommand::Offer(arguments) | RootCommand::HandOver { arguments, .. }) = command;
+    let chain = membership::load(&arguments.chain)?;
+    let old = certificates::current(&chain, &arguments.ceremony)?;
+    let holder = Keyholder::open(&arguments.root)?;
+    let (new, result, next) = match command {
+        RootCommand::Offer(_) => {
+            let new = handover::offer(&holder, &chain, &old)?;
+            files::write(&arguments.out, &codec::encode(&new))?;
+            (
+                new,
+                "Offer of",
+                "read this digest to the holder of the old root, who runs `cresset-pki root hand-over FILE`",
+            )
+        }
+        RootCommand::HandOver { offer, yes, .. } => {
+            let new = review::parse_offer(&files::read(offer, review::FILE_BYTES_MAX)?);
+            let new = new.ok_or_else(|| PkiError::bad_value("offer from `cresset-pki root offer`", offer.display()))?;
+            review::check_offer(&chain, &old, &new)?;
+            eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
+            consent::ask(handover::QUESTION, *yes)?;
+            files::write(&arguments.out, &codec::encode(&handover::sign(&holder, &chain, old, new.clone())?))?;
+            (new, "Handover to", "an officer runs `cresset-pki roster next --new-root FILE`")
+        }
+    };
+    let key = review::fingerprint(&new.root);
+    let lines = vec![
+        format!("{result} the new root key {key}."),
+        format!("  written to {}", arguments.out.display()),
+        format!("Next: {next}."),
+    ];
+    Ok(CommandReport::new(lines, json!({ "key": key, "file": arguments.out })))
+}
+
+/// Reads the file that `root hand-over` wrote.
+pub(crate) fn read_handover(path: &Path) -> Result<RootHandover> {
+    let handover = review::parse_handover(&files::read(path, review::FILE_BYTES_MAX)?);
+    handover.ok_or_else(|| PkiError::bad_value("handover from `cresset-pki root hand-over`", path.display()))
+}

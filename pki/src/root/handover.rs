@@ -1,0 +1,58 @@
+//! The two steps that need a root's token: the new root's offer, and the old root's handover.
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::root_handover::{CaCertificates, HandoverTerms, RootHandover};
+use cresset_protocol::signing::P384PublicKey;
+use cresset_token::{KeyName, KeyStoreError};
+
+use super::review::{check_offer, key_of};
+use crate::authority::{AuthorityKey, ROOT_KEY, issuing_certificate, root_certificate};
+use crate::clock::{self, DAY};
+use crate::error::{PkiError, Result};
+use crate::keyholder::Keyholder;
+use crate::newest;
+
+/// How long the officers have to propose a handover.
+const HANDOVER_DAYS: u64 = 30;
+/// What the holder of the old root confirms before signing.
+pub(crate) const QUESTION: &str = "Has the holder of the new root read this key to you, and do you hand over to it?";
+
+/// The root key on the holder's token, if it has one.
+pub(crate) fn held_key(holder: &Keyholder) -> Result<Option<P384PublicKey>> {
+    match holder.store()?.p384(&KeyName::new(ROOT_KEY)?) {
+        Ok(key) => Ok(Some(key)),
+        Err(KeyStoreError::NotFound { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates a root key unless the token has one, and certifies it and the current key of the issuing CA.
+pub(crate) fn offer(holder: &Keyholder, chain: &RosterChain, old: &CaCertificates) -> Result<CaCertificates> {
+    let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
+    let name = &chain.founding().body().name;
+    let now = clock::now();
+    let root = root_certificate(&key, name, now)?;
+    let issuing = issuing_certificate(&key, &key_of(&old.issuing)?, name, now)?;
+    let new = CaCertificates { root, issuing };
+    check_offer(chain, old, &new)?;
+    Ok(new)
+}
+
+/// Signs the handover to an offer that has passed [`check_offer`] and that the holder has confirmed.
+pub(crate) fn sign(
+    holder: &Keyholder,
+    chain: &RosterChain,
+    old: CaCertificates,
+    new: CaCertificates,
+) -> Result<RootHandover> {
+    newest::check(holder, chain)?;
+    if held_key(holder)? != Some(key_of(&old.root)?) {
+        return Err(PkiError::WrongAuthority("root"));
+    }
+    let expires = UnixSeconds(clock::now().0.saturating_add(HANDOVER_DAYS * DAY));
+    let terms = HandoverTerms { old, new, expires };
+    let message = terms.signing_bytes(&chain.effective().consortium());
+    let signature = holder.store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
+    Ok(RootHandover { terms, signature })
+}

@@ -1,0 +1,111 @@
+//! Checks and describes a new root for the people who sign for it.
+
+use std::path::Path;
+
+use cresset_crypto::Verifier;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::CERTIFICATE_BYTES_MAX;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::extensions::RosterExtensions;
+use cresset_protocol::membership::root_handover::{
+    CaCertificates, ROOT_OVERLAP_SECONDS, RootHandover, check_root_change,
+};
+use cresset_protocol::membership::roster::RosterBody;
+use cresset_protocol::membership::verify::RosterError;
+use cresset_protocol::signing::P384PublicKey;
+
+use crate::certificate::{check_issued, not_after, parse, public_key};
+use crate::clock;
+use crate::error::{PkiError, Result};
+use crate::report::InspectResult;
+
+/// Room for the four certificates of a handover and its signature.
+pub(crate) const FILE_BYTES_MAX: usize = 5 * CERTIFICATE_BYTES_MAX;
+
+pub(crate) fn parse_offer(bytes: &[u8]) -> Option<CaCertificates> {
+    codec::decode::<CaCertificates>(bytes, FILE_BYTES_MAX).ok().filter(|offer| parse(&offer.root).is_ok())
+}
+
+pub(crate) fn parse_handover(bytes: &[u8]) -> Option<RootHandover> {
+    codec::decode(bytes, FILE_BYTES_MAX).ok()
+}
+
+/// The key of a DER certificate.
+pub(crate) fn key_of(certificate: &[u8]) -> Result<P384PublicKey> {
+    Ok(public_key(&parse(certificate)?)?)
+}
+
+/// Whether `key` belongs to a root that has been replaced.
+pub(crate) fn is_retired(chain: &RosterChain, key: &P384PublicKey) -> bool {
+    chain.root_replacements().iter().any(|(_, terms)| key_of(&terms.old.root).is_ok_and(|old| old == *key))
+}
+
+/// Checks that `new` has a fresh root key, under which the hubs' certificates stay valid.
+pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCertificates) -> Result<()> {
+    let root = parse(&new.root)?;
+    let issuing = parse(&new.issuing)?;
+    check_issued(&root, &root, clock::now())?;
+    check_issued(&issuing, &root, clock::now())?;
+    let key = public_key(&root)?;
+    if key == key_of(&old.root)? || is_retired(chain, &key) {
+        return Err(PkiError::RootKeyReused);
+    }
+    let known = parse(&old.issuing)?;
+    let has_same_name = issuing.tbs_certificate().subject() == known.tbs_certificate().subject();
+    if !has_same_name || public_key(&issuing)? != public_key(&known)? {
+        return Err(PkiError::RootOfferMismatch);
+    }
+    Ok(())
+}
+
+/// Checks the root of a proposed version. A signature under a version that hubs refuse would block its number in the journal.
+pub(crate) fn check_proposal(chain: &RosterChain, body: &RosterBody, bytes: &[u8]) -> Result<()> {
+    let before = chain.effective();
+    let handover = RosterExtensions::of(bytes).root;
+    check_root_change(&before.consortium(), before.body(), body, handover.as_ref(), &Verifier)
+        .map_err(RosterError::from)?;
+    handover.map_or(Ok(()), |handover| check_offer(chain, &handover.terms.old, &handover.terms.new))
+}
+
+/// The digest of a certificate's key, which people compare by telephone.
+pub(crate) fn fingerprint(certificate: &[u8]) -> String {
+    key_of(certificate).map_or_else(|_| "invalid".to_owned(), |key| p384_spki_digest(&key).to_string())
+}
+
+pub(crate) fn describe(new: &CaCertificates) -> Vec<String> {
+    let line = |what: &str, der: &[u8]| {
+        let until = parse(der).map(|certificate| clock::date(not_after(&certificate))).unwrap_or_default();
+        format!("    {what} {}, certified until {until}", fingerprint(der))
+    };
+    vec![line("new root key:  ", &new.root), line("issuing CA key:", &new.issuing)]
+}
+
+/// The entry in the change list of the version that is issued at `issued`.
+pub(crate) fn change_lines(handover: &RootHandover, issued: UnixSeconds) -> Vec<String> {
+    let overlap_end = clock::date(UnixSeconds(issued.0.saturating_add(ROOT_OVERLAP_SECONDS)));
+    let mut lines = vec!["~ root key: replaced, with the old root's signature".to_owned()];
+    lines.extend(describe(&handover.terms.new));
+    lines.push(format!("    hubs accept the old root for connections until {overlap_end}"));
+    lines.push(
+        "! hubs that run 0.3.0 or earlier are CUT OFF until they upgrade: ask every operator for `cresset --version`"
+            .to_owned(),
+    );
+    lines
+}
+
+pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
+    let (kind, title, new) = match (parse_offer(bytes), parse_handover(bytes)) {
+        (Some(offer), _) => ("root-offer", "Offer of a new root".to_owned(), offer),
+        (None, Some(RootHandover { terms, .. })) => {
+            let title = format!(
+                "Handover to a new root, usable until {} (checked by `roster next`)",
+                clock::date(terms.expires)
+            );
+            ("root-handover", title, terms.new)
+        }
+        (None, None) => return Ok(None),
+    };
+    Ok(Some((kind, [vec![title], describe(&new)].concat())))
+}

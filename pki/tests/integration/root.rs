@@ -1,0 +1,77 @@
+//! The roster's extension fields, and replacing the root key.
+
+use std::fs;
+
+use crate::support::{Consortium, openssl};
+
+#[test]
+fn officers_see_the_desk_and_history_grants_and_later_versions_keep_them() {
+    let consortium = Consortium::found();
+    consortium.request("AT");
+    let admit = consortium.approve("AT");
+    consortium.on_chain("roster next --desk nowhere -o x", 2);
+    consortium.on_chain(&format!("roster next {admit} --history-from 2999-01-01 -o x"), 2);
+    assert!(consortium.on_chain("roster next --history-from 2020-01-01 -o x", 2).contains("new hub"));
+
+    consortium.next(&format!("{admit} --desk desk.example:7480 --history-from 2020-01-01"));
+    let changes = consortium.run("roster diff public/roster.cbor", 0);
+    consortium.next("--renew");
+    for text in [changes, consortium.run("roster show public/roster.cbor", 0)] {
+        assert!(text.contains("desk at desk.example:7480"), "{text}");
+        assert!(text.contains("at.hub.example: CLEAR and GREEN objects released since 2020-01-01"), "{text}");
+    }
+    consortium.on_chain("roster next --desk manual --remove AT -o next.body", 0);
+    let shown = consortium.sign(1, 0);
+    assert!(shown.contains("-> manual") && shown.contains("- history for AT"), "{shown}");
+}
+
+#[test]
+fn the_new_root_takes_over_and_the_old_one_loses_its_powers() {
+    let consortium = Consortium::found();
+    consortium.request("AT");
+    consortium.next(&consortium.approve("AT"));
+    let issue = "issue --issuing issuing/config.toml --ceremony public --request AT.request --certificate";
+    consortium.on_chain(&format!("{issue} before.pem"), 0);
+    let old_root = fs::read(consortium.path("public/root.pem")).unwrap();
+    let as_root = |holder: &str, command: &str, code: i32| {
+        consortium.on_chain(&format!("{command} --root {holder}/config.toml --ceremony public"), code)
+    };
+
+    consortium.write_config("root-2");
+    assert!(as_root("root", "root offer -o offer", 9).contains("empty token"));
+    as_root("root-2", "root offer -o offer", 0);
+    as_root("root-2", "root hand-over offer --yes -o handover", 9);
+    as_root("root", "root hand-over offer -o handover", 2);
+    as_root("root", "root hand-over offer --yes -o handover", 0);
+    consortium.on_chain("roster next --new-root offer -o x", 2);
+    consortium.on_chain("roster next --new-root handover -o next.body", 0);
+    assert!(consortium.sign(3, 0).contains("0.3.0 or earlier are CUT OFF"));
+    consortium.next("--new-root handover");
+    assert!(consortium.on_chain("roster next --new-root handover -o x", 9).contains("already used"));
+    consortium.next("--renew");
+
+    // The issuing CA takes the new certificates from the roster.
+    consortium.on_chain(&format!("{issue} after.pem"), 0);
+    assert_ne!(fs::read(consortium.path("public/root.pem")).unwrap(), old_root);
+    let verify = "verify -x509_strict -CAfile public/root.pem -untrusted public/issuing.pem before.pem after.pem";
+    openssl(&consortium.path("."), verify);
+
+    consortium.on_chain("roster next --renew -o rescue.body", 0);
+    consortium.run("issuing request --issuing issuing/config.toml -o issuing.csr", 0);
+    for command in ["roster endorse rescue.body --yes -o x", "issuing certify issuing.csr --yes -o x"] {
+        as_root("root", command, 9);
+        as_root("root-2", command, 0);
+    }
+    as_root("root", "root offer -o x", 9);
+}
+
+#[test]
+fn an_offer_for_another_issuing_ca_is_refused() {
+    let consortium = Consortium::found();
+    let other = Consortium::found();
+    other.write_config("root-2");
+    other.on_chain("root offer --root root-2/config.toml --ceremony public -o offer", 0);
+    fs::copy(other.path("offer"), consortium.path("offer")).unwrap();
+    let refusal = consortium.on_chain("root hand-over offer --root root/config.toml --ceremony public --yes -o x", 9);
+    assert!(refusal.contains("different issuing CA"), "{refusal}");
+}
