@@ -150,6 +150,7 @@ fn packet(path: &Path, bytes: &[u8]) -> InspectResult {
             PartKind::DECISION => approval,
             PartKind::PROPOSAL => body,
             PartKind::SIGNATURE => signature,
+            PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect,
             PartKind::WELCOME => welcome,
             PartKind::ISSUING_REQUEST => {
                 |_, _| Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()])))

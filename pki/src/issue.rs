@@ -45,6 +45,7 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
     let applicant =
         CertificateApplicant::read(&files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?, &roster)?;
+    crate::root::certificates::install(&chain, &arguments.authority.ceremony)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let certificates = authority.certify(&chain, &applicant.hub, &applicant.tls_key)?;
     let hub = roster.hub(&applicant.hub).ok_or_else(|| no_key(&applicant.hub))?;

@@ -89,6 +89,7 @@ fn request(arguments: &RequestArguments) -> Result<CommandReport> {
 fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
+    crate::root::certificates::install(&chain, &arguments.ceremony)?;
     let root = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
     if <[u8; 32]>::from(Sha256::digest(root.to_der().map_err(CertificateError::from)?))
         != roster.body().root_certificate

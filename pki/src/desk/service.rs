@@ -125,6 +125,7 @@ impl IssuingService {
 
     /// Reads the CA's certificates for each request, so that new ones need no restart.
     fn authority(&self) -> Result<IssuingAuthority> {
+        crate::root::certificates::install(&self.rosters.chain(), &self.ceremony)?;
         IssuingAuthority::with_holder(self.holder.clone(), &self.ceremony)
     }
 }

@@ -152,6 +152,8 @@ pub(crate) enum PkiError {
         "the offer of a new root certifies a different issuing CA than your issuing.pem; both root holders need the issuing CA's current files"
     )]
     RootOfferMismatch,
+    #[error("the offer has expired; the new root's holder repeats `cresset-pki init PACKET --role root`")]
+    RootOfferExpired,
     #[error("the chain belongs to consortium {found}, not {expected}")]
     OtherConsortium { expected: String, found: String },
     #[error("cannot create the certificate: {0}")]

@@ -1,6 +1,7 @@
 //! The public files `root.pem` and `issuing.pem`, which follow the roster when it replaces the root.
 
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::root_handover::CaCertificates;
@@ -10,23 +11,25 @@ use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, to_pem};
 use crate::error::{PkiError, Result};
 use crate::files;
-
-const PEM_BYTES_MAX: usize = 64 << 10;
+use crate::issuing::PEM_BYTES_MAX;
 
 /// The certificates under the roster's root: those in `folder`, or else those that the chain carries. They may have expired.
 pub(crate) fn current(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
     read(chain, folder).or_else(|error| chain.ca_certificates().cloned().ok_or(error))
 }
 
-/// Brings the files in `folder` up to date after a replacement of the root. Returns whether they changed.
-pub(crate) fn install(chain: &RosterChain, folder: &Path) -> Result<bool> {
-    let Some(carried) = chain.ca_certificates().filter(|_| read(chain, folder).is_err()) else { return Ok(false) };
+/// Brings the files in `folder` up to date after a replacement of the root.
+pub(crate) fn install(chain: &RosterChain, folder: &Path) -> Result<()> {
+    // The issuing service calls this for concurrent requests.
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let Some(carried) = chain.ca_certificates().filter(|_| read(chain, folder).is_err()) else { return Ok(()) };
     files::write(&folder.join(ROOT_FILE), to_pem(&[&carried.root])?.as_bytes())?;
     // The new root may already have renewed the issuing CA's certificate.
     if read(chain, folder).is_err() {
         files::write(&folder.join(ISSUING_FILE), to_pem(&[&carried.issuing])?.as_bytes())?;
     }
-    Ok(true)
+    Ok(())
 }
 
 fn read(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {

@@ -6,10 +6,11 @@ use std::path::Path;
 use cresset_cli::FileKind;
 use cresset_cli::deadlines::DeadlineKind;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
-use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::packet::PartKind;
+use cresset_protocol::membership::root_handover::CaCertificates;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::pem::LineEnding;
@@ -18,9 +19,9 @@ use x509_cert::der::{Encode, EncodePem};
 use super::Workdir;
 use super::inbox::Inbox;
 use crate::ceremony::ISSUING_FILE;
-use crate::certificate::{CertificateError, check_issued, check_request, not_after, parse_pem, public_key};
+use crate::certificate::{CertificateError, check_issued, check_request, not_after, parse, parse_pem, public_key};
 use crate::clock::{self, DAY};
-use crate::error::Result;
+use crate::error::{PkiError, Result};
 use crate::files;
 use crate::issuing::{self, PEM_BYTES_MAX};
 
@@ -41,13 +42,16 @@ pub(super) struct KnownCertificates {
 }
 
 impl KnownCertificates {
-    pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, roster: &VerifiedRoster) -> Result<Self> {
+    pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
+        let roster: &VerifiedRoster = &chain.effective();
         let parts: BTreeSet<_> = inbox.parts(PartKind::CERTIFICATE).map(|(_, bytes)| bytes).collect();
         // The file in use comes last, so that only a later certificate replaces it.
         let in_use = files::read(&workdir.exchange.join(ISSUING_FILE), PEM_BYTES_MAX).unwrap_or_default();
         let pems = parts.into_iter().chain([in_use.as_slice()]);
         let pems = pems.filter(|pem| pem.len() <= PEM_BYTES_MAX && FileKind::Certificate.fits(pem));
-        let offered: Vec<_> = pems.filter_map(|pem| parse_pem(pem).ok()).collect();
+        let carried = chain.ca_certificates().into_iter().flat_map(|carried| [&carried.root, &carried.issuing]);
+        let carried = carried.filter_map(|der| parse(der).ok());
+        let offered: Vec<_> = carried.chain(pems.filter_map(|pem| parse_pem(pem).ok())).collect();
 
         let is_root = |der: Vec<u8>| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate;
         let root = offered.iter().find(|one| one.to_der().is_ok_and(is_root));
@@ -84,6 +88,15 @@ impl KnownCertificates {
     /// The hub's certificate that expires last.
     pub(super) fn of_hub(&self, hub: &HubEntry) -> Option<&Certificate> {
         hub.tls_keys.iter().filter_map(|key| self.hubs.get(key)).max_by_key(|one| not_after(one))
+    }
+
+    /// The certificates of both CAs.
+    pub(super) fn authorities(&self) -> Result<CaCertificates> {
+        let (Some(root), Some(issuing)) = (&self.root, &self.issuing) else {
+            return Err(PkiError::Needs("the issuing CA's packet, with root.pem and issuing.pem,"));
+        };
+        let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
+        Ok(CaCertificates { root: der(root)?, issuing: der(issuing)? })
     }
 
     pub(super) fn is_issuing_due(&self) -> bool {

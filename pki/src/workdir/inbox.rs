@@ -12,6 +12,7 @@ use super::Workdir;
 use crate::ceremony::FoundingParts;
 use crate::certificate::requested_key;
 use crate::error::{PacketError, PkiError, Result};
+use crate::root::review::{parse_handover, parse_offer};
 use crate::{files, packet};
 
 /// In the exchange folder, files of these kinds count only under their usual names, and are read by those names.
@@ -107,6 +108,8 @@ fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         Some(FileKind::Welcome) => PartKind::WELCOME,
         Some(FileKind::Text) if path.extension().is_some_and(|extension| extension == "toml") => PartKind::PLAN,
         _ if OfficerOffer::from_bytes(bytes).is_ok() => PartKind::OFFICER_OFFER,
+        _ if parse_offer(bytes).is_some() => PartKind::ROOT_OFFER,
+        _ if parse_handover(bytes).is_some() => PartKind::ROOT_HANDOVER,
         _ if FoundingParts::is_step(bytes) => PartKind::FOUNDING_STEP,
         _ if PolicyBundle::from_bytes(bytes).is_ok() => PartKind::POLICY,
         _ if requested_key(bytes).is_ok() => PartKind::ISSUING_REQUEST,

@@ -14,7 +14,8 @@ use super::merge::MergedInput;
 use super::open_items::PendingOffer;
 use super::outcome::Outcome;
 use super::state::ConsortiumState;
-use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, steps};
+use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, root_steps, steps};
+use crate::ceremony::{ISSUING, ROOT};
 use crate::error::{PkiError, Result};
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
@@ -103,8 +104,12 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     files::write_secret(Path::new(SETTINGS_FILE), to_toml(&workdir)?.as_bytes())?;
     outcome.done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
     let state = steps::accept(&workdir, &holder, input, &mut outcome)?;
-    if let Some(mut state) = state.filter(|_| has_files && !workdir.is_authority()) {
-        offer_keys(&holder, &mut state, &mut outcome.done)?;
+    if let Some(mut state) = state.filter(|_| has_files) {
+        match workdir.role.as_str() {
+            ISSUING => {}
+            ROOT => root_steps::offer(&holder, &mut state, &mut outcome)?,
+            _ => offer_keys(&holder, &mut state, &mut outcome.done)?,
+        }
         state.save(&workdir)?;
     }
     steps::add_remaining_tasks(&workdir, &mut outcome)?;

@@ -24,6 +24,8 @@ mod open_items;
 mod outcome;
 mod pending;
 mod proposal;
+mod root_parts;
+mod root_steps;
 mod state;
 pub(crate) mod status;
 pub(crate) mod steps;

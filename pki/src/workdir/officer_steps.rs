@@ -150,6 +150,9 @@ impl OfficerSteps<'_> {
         if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {
             eprintln!("  note: each new officer must have read you the digests of their keys");
         }
+        if proposal.body.root_certificate != roster.body().root_certificate {
+            eprintln!("  note: the holder of the new root must have read you its key");
+        }
         if let Some(digest) = proposal.body.policy.filter(|digest| roster.body().policy != Some(*digest)) {
             let bundle = pending.policies.get(&digest).map(|bundle| policy::inspect(Path::new(""), bundle));
             match bundle.transpose()?.flatten() {

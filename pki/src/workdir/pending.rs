@@ -222,6 +222,7 @@ impl PendingParts {
         }
         check_room(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
         let body = chain.check_unsigned(bytes, clock::now())?;
+        crate::root::review::check_proposal(chain, &body, bytes)?;
         self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Drafts the next roster version from everything that waits: admissions, new keys, new officers and renewal.
+//! Drafts the next roster version from everything that waits: admissions, new keys, new officers, a new root and renewal.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::clock::{self, DAY};
 use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::roster::extensions::{ExtensionChanges, encode_with};
-use crate::{consent, roster};
+use crate::{consent, root, roster};
 
 /// Time until new log keys take over; the default of `roster next --changeover`.
 const CHANGEOVER_SECONDS: u64 = 7 * DAY;
@@ -74,6 +74,13 @@ pub(super) fn draft(
             })?;
         }
     }
+    let root = state.new_root.handover.clone().filter(|handover| {
+        eprintln!("The root hands over to a new root\n{}", root::review::describe(&handover.terms.new).join("\n"));
+        consent::agrees("Did the holder of the new root read you this key?")
+    });
+    if root.is_some() {
+        try_change("new root", &|_| Ok(()))?;
+    }
     if state.is_roster_due() {
         eprintln!("The roster is valid until {}; the next version renews it.", clock::date(current.body().expires));
         try_change("renewal", &|_| Ok(()))?;
@@ -85,7 +92,8 @@ pub(super) fn draft(
     let grants_history = history_days > 0 && !current.hubs().is_empty();
     let first_day = (issued.0 / DAY).saturating_sub(history_days.into());
     let history_from = grants_history.then_some(UnixSeconds(first_day * DAY));
-    let bytes = encode_with(chain, &body, &ExtensionChanges { history_from, ..Default::default() })?;
+    let bytes = encode_with(chain, &body, &ExtensionChanges { history_from, root, ..Default::default() })?;
+    let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
 }
 

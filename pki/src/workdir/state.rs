@@ -18,6 +18,7 @@ use super::Workdir;
 use super::certificates::{HUB_RENEWAL_DAYS, KnownCertificates, is_within, pem};
 use super::inbox::Inbox;
 use super::pending::PendingParts;
+use super::root_parts::RootReplacement;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, public_key};
@@ -32,13 +33,15 @@ pub(super) struct ConsortiumState {
     pub(super) chain: RosterChain,
     pub(super) pending: PendingParts,
     pub(super) certificates: KnownCertificates,
+    pub(super) new_root: RootReplacement,
 }
 
 impl ConsortiumState {
     pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, chain: RosterChain) -> Result<Self> {
-        let pending = PendingParts::verify(inbox, &chain)?;
-        let certificates = KnownCertificates::verify(workdir, inbox, &chain.effective())?;
-        Ok(Self { chain, pending, certificates })
+        let mut pending = PendingParts::verify(inbox, &chain)?;
+        let certificates = KnownCertificates::verify(workdir, inbox, &chain)?;
+        let new_root = RootReplacement::verify(inbox, &chain, &certificates, &mut pending.warnings);
+        Ok(Self { chain, pending, certificates, new_root })
     }
 
     pub(super) fn roster(&self) -> Arc<VerifiedRoster> {
@@ -94,6 +97,7 @@ impl ConsortiumState {
             packet.insert(PartKind::ISSUING_REQUEST, request.clone());
         }
         self.pending.add_to(&mut packet);
+        self.new_root.add_to(&mut packet);
         if workdir.role == ISSUING {
             self.add_welcomes(&mut packet, &saved_packet(workdir))?;
         }

@@ -12,7 +12,7 @@ use super::officer_steps::OfficerSteps;
 use super::outcome::{ANY_HUB, Outcome};
 use super::state::ConsortiumState;
 use super::tasks::TaskOverview;
-use super::{HOLDER_FILE, Workdir, authority_steps, online};
+use super::{HOLDER_FILE, Workdir, authority_steps, online, root_steps};
 use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
@@ -49,7 +49,10 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
         let mut state = assemble(&workdir, state, &mut outcome)?;
         match workdir.role.as_str() {
             ISSUING => authority_steps::issue_due(&workdir, holder, &mut state, &mut outcome)?,
-            ROOT => authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?,
+            ROOT => {
+                authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?;
+                root_steps::hand_over(&holder, &mut state, &mut outcome)?;
+            }
             _ => {}
         }
         state.save(&workdir)?;

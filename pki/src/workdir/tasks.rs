@@ -16,6 +16,8 @@ use crate::ceremony::{self, CeremonyProgress, ISSUING, NO_RENEWAL_WARNING, ROOT}
 use crate::error::Result;
 use crate::{clock, files};
 
+/// Tells the root in force from its successor, which has the same role.
+pub(super) const OLD_ROOT: &str = "the old root";
 const CONTINUE: &str = "cresset-pki continue";
 
 /// The pending tasks and this key holder's next command.
@@ -136,6 +138,9 @@ impl TaskOverview {
         for role in &successors {
             self.wait(format!("{role}: offers new keys"), others(&roster, &BTreeSet::from([*role])), propose);
         }
+        if state.new_root.handover.is_some() {
+            self.wait("the root hands over to a new root".to_owned(), officers.clone(), propose);
+        }
         let mut tasks = self.waiting.iter().filter(|task| task.command.is_some());
         let task = tasks.find(|task| !task.who.contains(&workdir.role));
         self.reader =
@@ -150,6 +155,9 @@ impl TaskOverview {
         let is_issuing = workdir.role == ISSUING;
         let issuing = vec![ISSUING.to_owned()];
         let desk = roster.extensions().desk();
+        if !state.new_root.offers.is_empty() {
+            self.wait("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
+        }
         if state.certificates.issuing_request.is_some() {
             self.wait("the issuing CA asks for its next certificate".to_owned(), vec![ROOT.to_owned()], Some(CONTINUE));
             if is_issuing {

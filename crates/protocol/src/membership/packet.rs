@@ -55,6 +55,10 @@ impl PartKind {
     pub const WELCOME: Self = Self(11);
     /// The issuing CA's PKCS#10 request to the root, in DER.
     pub const ISSUING_REQUEST: Self = Self(12);
+    /// The certificates of a new root.
+    pub const ROOT_OFFER: Self = Self(20);
+    /// The old root's consent to a new root.
+    pub const ROOT_HANDOVER: Self = Self(21);
 }
 
 /// One unverified part of a packet.

@@ -1,0 +1,58 @@
+//! The root holders' part of `init` and `continue` when the root is replaced.
+
+use cresset_protocol::membership::root_handover::CaCertificates;
+
+use super::outcome::Outcome;
+use super::state::ConsortiumState;
+use super::tasks::OLD_ROOT;
+use crate::consent;
+use crate::error::Result;
+use crate::keyholder::Keyholder;
+use crate::root::{handover, review};
+
+/// Offers the holder's key as the next root, unless it is the current one. Creates the key on an empty token.
+pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut Outcome) -> Result<()> {
+    let old = state.certificates.authorities()?;
+    let held = handover::held_key(holder)?;
+    if held == Some(review::key_of(&old.root)?) {
+        return Ok(());
+    }
+    let earlier = state.new_root.candidates().find(|new| review::key_of(&new.root).ok() == held).cloned();
+    let new = match earlier {
+        Some(new) => new,
+        None => {
+            let new = handover::offer(holder, &state.chain, &old)?;
+            state.new_root.offers.push(new.clone());
+            new
+        }
+    };
+    outcome.done.push(
+        "Your packet offers a new root. Read its key to the old root's holder and the officers by telephone:"
+            .to_owned(),
+    );
+    outcome.done.extend(review::describe(&new));
+    if state.new_root.offers.contains(&new) {
+        outcome.add_holder(OLD_ROOT);
+    }
+    Ok(())
+}
+
+/// Signs the handover to the offer that the holder confirms. Does nothing unless the holder has the current root key.
+pub(super) fn hand_over(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut Outcome) -> Result<()> {
+    if state.new_root.offers.is_empty() {
+        return Ok(());
+    }
+    let old = state.certificates.authorities()?;
+    if handover::held_key(holder)? != Some(review::key_of(&old.root)?) {
+        return Ok(());
+    }
+    let is_confirmed = |new: &CaCertificates| {
+        eprintln!("Offer of a new root, which anybody can write\n{}", review::describe(new).join("\n"));
+        consent::agrees(handover::QUESTION)
+    };
+    let Some(at) = state.new_root.offers.iter().position(is_confirmed) else { return Ok(()) };
+    let new = state.new_root.offers.remove(at);
+    state.new_root.handover = Some(handover::sign(holder, &state.chain, old, new)?);
+    outcome.done.push("Signed the handover. Keep your token until the officers have signed the new roster.".to_owned());
+    Ok(())
+}
