@@ -47,7 +47,7 @@ pub(crate) struct IssuingAuthority {
     pub(crate) holder: Keyholder,
     /// The directory of the public files.
     pub(crate) ceremony: PathBuf,
-    root: Certificate,
+    pub(crate) root: Certificate,
     certificate: Certificate,
 }
 
@@ -89,6 +89,9 @@ impl IssuingAuthority {
         let now = clock::now();
         if <[u8; 32]>::from(Sha256::digest(der(&self.root)?)) != roster.body().root_certificate {
             return Err(PkiError::WrongAuthority("root certificate of the roster"));
+        }
+        if not_after(&self.root) < now {
+            return Err(PkiError::RootExpired);
         }
         check_issued(&self.certificate, &self.root, now)?;
         newest::check(&self.holder, chain)?;

@@ -18,7 +18,7 @@ use x509_cert::der::Encode;
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate};
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{
-    CertificateError, check_issued, check_request, parse, parse_pem, public_key, requested_key, to_pem,
+    CertificateError, check_issued, check_request, not_after, parse, parse_pem, public_key, requested_key, to_pem,
 };
 use crate::error::{PkiError, Result};
 use crate::issuing::PEM_BYTES_MAX;
@@ -126,6 +126,9 @@ pub(crate) fn certify_key(
         return Err(PkiError::WrongAuthority("root"));
     }
     let now = clock::now();
+    if not_after(root) < now {
+        return Err(PkiError::RootExpired);
+    }
     let certificate = issuing_certificate(&root_key, key, &chain.founding().body().name, now)?;
     check_issued(&parse(&certificate)?, root, now)?;
     Ok(certificate)

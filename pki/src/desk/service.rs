@@ -137,6 +137,8 @@ fn problem(chain: &RosterChain, authority: Option<&IssuingAuthority>, now: UnixS
         Some("two rosters conflict, and the officers must resolve that")
     } else if chain.current().validity(now) == RosterValidity::Expired {
         Some("the roster has expired, and the officers must renew it")
+    } else if not_after(&authority.root) < now {
+        Some("the root certificate has expired, and the root must be replaced")
     } else if not_after(authority.certificate()) < now {
         Some("the issuing CA's certificate has expired, and the root must renew it")
     } else if crl::newest(authority).is_err() {

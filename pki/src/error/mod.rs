@@ -148,6 +148,8 @@ pub(crate) enum PkiError {
     WrongAuthority(&'static str),
     #[error("the new root's key is or was the consortium's root key; use an empty token in a new directory")]
     RootKeyReused,
+    #[error("the root certificate has expired; replace the root as docs/guides/replace-the-root.md describes")]
+    RootExpired,
     #[error(
         "the offer of a new root certifies a different issuing CA than your issuing.pem; both root holders need the issuing CA's current files"
     )]

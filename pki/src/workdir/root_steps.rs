@@ -53,6 +53,6 @@ pub(super) fn hand_over(holder: &Keyholder, state: &mut ConsortiumState, outcome
     let Some(at) = state.new_root.offers.iter().position(is_confirmed) else { return Ok(()) };
     let new = state.new_root.offers.remove(at);
     state.new_root.handover = Some(handover::sign(holder, &state.chain, old, new)?);
-    outcome.done.push("Signed the handover. Keep your token until the officers have signed the new roster.".to_owned());
+    outcome.done.push("Signed the handover. Keep your token: the officers have yet to decide.".to_owned());
     Ok(())
 }

@@ -50,8 +50,11 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
         match workdir.role.as_str() {
             ISSUING => authority_steps::issue_due(&workdir, holder, &mut state, &mut outcome)?,
             ROOT => {
-                authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?;
                 root_steps::hand_over(&holder, &mut state, &mut outcome)?;
+                // A handover renews the issuing CA's certificate too.
+                if state.new_root.handover.is_none() {
+                    authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?;
+                }
             }
             _ => {}
         }

@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use cresset_protocol::membership::packet::PartKind;
+
+use crate::support::machines::Machines;
 use crate::support::{Consortium, openssl};
 
 #[test]
@@ -74,4 +77,37 @@ fn an_offer_for_another_issuing_ca_is_refused() {
     fs::copy(other.path("offer"), consortium.path("offer")).unwrap();
     let refusal = consortium.on_chain("root hand-over offer --root root/config.toml --ceremony public --yes -o x", 9);
     assert!(refusal.contains("different issuing CA"), "{refusal}");
+}
+
+/// The second replacement comes after the root, the issuing CA and the roster have all expired.
+#[test]
+fn packets_replace_the_root_twice_and_hubs_join_afterwards() {
+    let mut machines = Machines::founded();
+    for (day, old, new, country) in [(1, "root", "root-2", "AT"), (21 * 365, "root-2", "root-3", "EE")] {
+        machines.go_to_day(day);
+        machines.run("issuing", "continue");
+        let root_file = machines.consortium.path("issuing/exchange/root.pem");
+        let before = fs::read(&root_file).unwrap();
+        let id = "--consortium ../public/consortium.id";
+        let init = format!("init {} --role root --key-files {id}", machines.last_file);
+        machines.run(new, &init);
+        let offered = machines.snapshot(new);
+        machines.run(new, &init);
+        assert!(machines.snapshot(new) == offered, "a repeated command changed the offer");
+        assert_eq!(machines.next_reader.take().as_deref(), Some("the old root"));
+
+        assert!(machines.pass(old, &format!("continue {id}")).contains("Signed the handover"));
+        for officer in ["officer-1", "officer-2"] {
+            assert!(machines.pass(officer, "continue").contains("CUT OFF"));
+        }
+        assert_eq!(machines.last_packet().of_kind(PartKind::ROOT_HANDOVER).count(), 0);
+        machines.next_reader = None;
+        machines.pass("officer-3", "continue");
+        // An expired certificate of an earlier hub is renewed first, so that the new hub is the packet's only reader.
+        machines.next_reader = None;
+        machines.pass("issuing", "continue");
+        let (hub, _) = machines.join(country);
+        machines.hub_finishes(&hub);
+        assert_ne!(fs::read(&root_file).unwrap(), before);
+    }
 }
