@@ -142,7 +142,7 @@ impl ServedEvent {
         numbering: Numbering,
     ) -> Result<Self, RebuildError> {
         let fields = event_fields(document)?;
-        let mut groups = for_server::GroupDescriptions::new();
+        let mut groups = served_event::GroupDescriptions::new();
         for_server::collect_groups(&fields, &mut groups);
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete(context, share.version, &markings);
