@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_analysis::exploited;
 use cresset_attachments::AttachmentsConfig;
+use cresset_control::export::scheduled::AuditExportConfig;
 use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{
@@ -41,6 +42,7 @@ pub(crate) struct Config {
     pub(crate) api: ControlApiConfig,
     pub(crate) metrics: MetricsConfig,
     pub(crate) timestamps: Option<TimestampConfig>,
+    pub(crate) audit_export: Option<AuditExportConfig>,
     /// The HTTPS API for the hub's organisation and constituents.
     pub(crate) national: GatewayConfig,
     pub(crate) attachments: AttachmentsConfig,
@@ -84,6 +86,7 @@ struct RawConfigFile {
     #[serde(default)]
     metrics: MetricsConfig,
     timestamps: Option<TimestampConfig>,
+    audit_export: Option<AuditExportConfig>,
     #[serde(default)]
     log: LogConfig,
     #[serde(default)]
@@ -149,6 +152,7 @@ impl From<RawConfigFile> for Config {
             api: file.api,
             metrics: file.metrics,
             timestamps: file.timestamps,
+            audit_export: file.audit_export,
             national: file.national,
             attachments: file.attachments,
             console: file.console,

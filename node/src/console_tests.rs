@@ -192,7 +192,7 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
     assert!(bench.record(1).is_some() && bench.record(2).is_none());
 
     let leaf = auditor.get("/log?leaf=0").await.text();
-    assert!(leaf.contains("No leaf is confirmed yet.") && leaf.contains("<code>--confirmed-by any</code>"), "{leaf}");
+    assert!(leaf.contains("No leaf is confirmed yet.") && leaf.contains("2 of 2"), "{leaf}");
     let hash = leaf.split(r#"<dt>Hash</dt><dd class="mono">"#).nth(1).unwrap().split('<').next().unwrap();
     assert!(auditor.get(&format!("/log?leaf={hash}")).await.text().contains("<h2>Leaf 0</h2>"));
     assert!(auditor.get("/log/proof?leaf=0").await.text().contains("index 0"));

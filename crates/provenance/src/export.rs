@@ -3,6 +3,7 @@
 //! See `cresset_protocol::log::bundle` for the layout. The manifest lists the digests of all other files and is written last, so an
 //! interrupted export is not a valid bundle.
 
+mod increment;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,6 +124,16 @@ impl Store {
         for (record, stored) in records.iter().zip(sizes) {
             logs.extend(self.export_log(&mut writer, record, stored, scope, &mut selection)?);
         }
+        self.export_common_files(writer, scope, logs)
+    }
+
+    /// Adds the files that belong to no single log.
+    fn export_common_files(
+        &self,
+        mut writer: BundleWriter,
+        scope: &BundleScope,
+        logs: Vec<BundledLog>,
+    ) -> Result<UnfinishedBundle> {
         for of_version in scope.rosters.chunk_by(|(a, _), (b, _)| a == b) {
             for (number, (version, roster)) in of_version.iter().enumerate() {
                 let path = if number == 0 { roster_path(*version) } else { twin_path(*version, number) };
@@ -147,7 +158,7 @@ impl Store {
         scope: &BundleScope,
         selection: &mut RecordSelection<'_>,
     ) -> Result<Option<BundledLog>> {
-        let heads = self.heads_over_stored_leaves(&record.id, stored)?;
+        let heads = self.heads_over_stored_leaves(&record.id, TreeSize(0), stored)?;
         let Some(newest) = heads.last() else { return Ok(None) };
         let size = newest.head.size;
         let own = record.id == scope.own;
@@ -158,24 +169,34 @@ impl Store {
         writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
         self.export_tiles(writer, record, size)?;
         let shows_private = own && scope.openings == OpeningSelection::Private;
-        let withheld = self.export_leaves(writer, record, size, shows_private.then_some(selection))?;
+        let withheld = self.export_leaves(writer, record, size, 0..size.0, shows_private.then_some(selection))?;
         if shows_private {
-            self.export_audit_parts(writer, record, size, &withheld)?;
+            self.export_audit_parts(writer, record, 0..size.0, &withheld)?;
         }
         if scope.backups == BackupSelection::Kept && !own {
             self.export_kept_backups(writer, record, size)?;
         }
+        self.finish_log(writer, record, size, own).map(Some)
+    }
+
+    /// Adds the fork evidence against a log, and returns its entry for the manifest.
+    fn finish_log(
+        &self,
+        writer: &mut BundleWriter,
+        record: &LogRecord,
+        size: TreeSize,
+        own: bool,
+    ) -> Result<BundledLog> {
         for (number, (_, evidence)) in (0u64..).zip(self.logs.evidence(&record.id)?) {
-            writer.add(&paths.evidence(number), &evidence)?;
+            writer.add(&LogPaths(record.id).evidence(number), &evidence)?;
         }
         let origin = Origin::parse(&record.origin).map_err(|_| StoreError::Inconsistent { what: "log" })?;
-        Ok(Some(BundledLog { log: record.id, origin, size, own }))
+        Ok(BundledLog { log: record.id, origin, size, own })
     }
 
     /// The signed checkpoints whose leaves are all stored, ascending. A mirror's newest checkpoint may be ahead of its leaves.
-    fn heads_over_stored_leaves(&self, log: &LogId, stored: TreeSize) -> Result<Vec<StoredHead>> {
+    fn heads_over_stored_leaves(&self, log: &LogId, mut from: TreeSize, stored: TreeSize) -> Result<Vec<StoredHead>> {
         let mut heads = Vec::new();
-        let mut from = TreeSize(0);
         loop {
             let page = self.logs.checkpoints(log, from, ROWS_PER_READ)?;
             let Some(last) = page.last() else { return Ok(heads) };
@@ -205,19 +226,21 @@ impl Store {
         Ok(period.leaves(times))
     }
 
-    /// Writes a log's leaves, headers and openings. Returns the indexes of the private openings that `selection` excluded.
+    /// Writes the files of leaves, headers and openings that overlap `range`. Returns the indexes of the private openings that `selection` excluded.
     fn export_leaves(
         &self,
         writer: &mut BundleWriter,
         record: &LogRecord,
         size: TreeSize,
+        range: Range<u64>,
         mut selection: Option<&mut RecordSelection<'_>>,
     ) -> Result<BTreeSet<u64>> {
         let paths = LogPaths(record.id);
         let period = selection.as_ref().map_or(Ok(0..0), |shown| self.leaves_in(&shown.period, &record.id, size))?;
         let mut withheld = BTreeSet::new();
-        for (number, width) in leaf_bundles(size) {
+        for number in range.start / TILE_WIDTH..range.end.div_ceil(TILE_WIDTH) {
             let start = number * TILE_WIDTH;
+            let width = (size.0 - start).min(TILE_WIDTH);
             let entries = self.logs.entries(&record.id, start..start + width)?;
             let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
             writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
@@ -270,14 +293,14 @@ impl Store {
         &self,
         writer: &mut BundleWriter,
         record: &LogRecord,
-        size: TreeSize,
+        range: Range<u64>,
         withheld: &BTreeSet<u64>,
     ) -> Result<()> {
-        let mut from = LeafIndex(0);
+        let mut from = LeafIndex(range.start);
         loop {
             // Read one at a time, because a release's decision table can take megabytes.
             let page = self.logs.audit_parts(&record.id, from, 1)?;
-            let Some((index, audit)) = page.first().filter(|(index, _)| index.0 < size.0) else { return Ok(()) };
+            let Some((index, audit)) = page.first().filter(|(index, _)| index.0 < range.end) else { return Ok(()) };
             if !withheld.contains(&index.0) {
                 writer.add(&LogPaths(record.id).audit(*index), &codec::encode(audit))?;
             }

@@ -80,6 +80,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     paths.extend(config.transfer_in.iter_mut().map(|section| &mut section.directory));
     paths.extend(config.notify.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.audit_export.iter_mut().map(|section| &mut section.directory));
     paths.extend(optional.into_iter().flatten());
     paths
 }

@@ -12,6 +12,7 @@ use cresset_analysis::AnalysisGateway;
 use cresset_analysis::exploited::ExploitedGateway;
 use cresset_attachments::AttachmentRoutes;
 use cresset_constituents::ConcernService;
+use cresset_control::export::scheduled::ScheduledExport;
 use cresset_control::status::conditions::HubConditions;
 use cresset_csaf::CsafGateway;
 use cresset_feeds::{BlockLists, FeedsGateway};
@@ -104,7 +105,7 @@ impl Features {
             node.pending.clone(),
             notifier.clone(),
         ];
-        let all: Vec<Arc<dyn HubFeature>> = vec![
+        let mut all: Vec<Arc<dyn HubFeature>> = vec![
             misp.clone(),
             Arc::new(TaxiiGateway::new(&context, &config.taxii)),
             siem,
@@ -125,6 +126,13 @@ impl Features {
             notifier,
             node.attachments.clone(),
         ];
+        if let Some(section) = &config.audit_export {
+            all.push(Arc::new(ScheduledExport::new(
+                node.control.export.clone(),
+                section.clone(),
+                &config.hub.data_dir,
+            )));
+        }
         Ok(Self { context, all, data, misp, block_lists, alerts, matching, reports })
     }
 

@@ -36,6 +36,7 @@ impl TestNode {
             api,
             metrics,
             timestamps: None,
+            audit_export: None,
             national,
             attachments: cresset_attachments::AttachmentsConfig { free_bytes_min: 0, ..Default::default() },
             console: Default::default(),

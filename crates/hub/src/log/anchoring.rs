@@ -69,9 +69,9 @@ impl LogConfirmations {
         self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
     }
 
-    /// How many of the other Member States are a majority; `None` if they are too few to have one.
+    /// How many of the other Member States are a majority for an audit; `None` if there are fewer than two.
     pub fn majority(&self) -> Option<usize> {
-        (self.others >= MAJORITY_STATES_MIN).then_some(self.others / 2 + 1)
+        (self.others > 1).then_some(self.others / 2 + 1)
     }
 
     /// The largest log size that at least `states` Member States confirm. Leaves after a fork do not count.

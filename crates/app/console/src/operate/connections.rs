@@ -52,6 +52,7 @@ impl ConnectionsPage {
             "lake" => "Data lake",
             "transfer_in" | "transfer_out" => "Transfer",
             "siem" => "SIEM",
+            "audit_export" => "Audit export",
             "timestamps" => "Time stamps",
             other => other,
         };

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub struct LogConfirmation {
     /// Other Member States with an active hub.
     pub of: usize,
-    /// The number of states that make a majority. Absent if there are fewer than three; one confirmation then suffices.
+    /// The number of states that make a majority. Absent if there are fewer than two; one confirmation then suffices.
     pub majority: Option<usize>,
     /// The leaves before this index are confirmed.
     pub confirmed_size: u64,
@@ -49,7 +49,7 @@ impl LogConfirmation {
             }
             None => format!(
                 "A leaf is confirmed once another Member State has recorded it in its own log. A majority needs at \
-                 least three others, and this consortium has {of}, so an audit gives SIGNED-ONLY unless it is run \
+                 least two others, and this consortium has {of}, so an audit gives SIGNED-ONLY unless it is run \
                  with `--confirmed-by any`."
             ),
         };
@@ -162,7 +162,7 @@ mod tests {
         for part in ["2 of 3", "up to leaf 7", "Leaf 9 still waits for EE, LU", "`--until 2026-09-21T14:13:20Z`"] {
             assert!(text.contains(part), "{text}");
         }
-        let small = LogConfirmation { of: 2, majority: None, first_unconfirmed: None, ..waiting };
+        let small = LogConfirmation { of: 1, majority: None, first_unconfirmed: None, ..waiting };
         let text = small.explanation().join(" ");
         assert!(text.contains("`--confirmed-by any`") && !text.contains("waits"), "{text}");
     }

@@ -5,6 +5,7 @@ pub mod confirmation;
 mod counterparts;
 mod partners;
 mod readme;
+pub mod scheduled;
 #[cfg(test)]
 mod tests;
 pub mod text;

@@ -1,3 +1,4 @@
+use cresset_gateway::connector::StepProgress;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_protocol::ids::LeafIndex;
 use cresset_provenance::logs::peers::HeadObservation;
@@ -28,14 +29,16 @@ async fn export(node: &TestNode, request: ExportRequest) -> (ExportResponse, Opt
     (answer, file.map(|text| text.lines().map(title).collect()))
 }
 
-/// Records that Estonia has confirmed the log as far as it is signed, and returns that size.
+/// Records that both other states have confirmed the log as far as it is signed, and returns that size.
 fn confirm(node: &TestNode) -> u64 {
     let log = &node.services.log;
     let head = log.store().logs.head(&log.id).unwrap().unwrap().head;
     let size = head.size.0;
-    let estonia = log.membership.snapshot().roster.find("EE").unwrap().id;
     let observation = HeadObservation { head, heard: log.now(), confirmed_by: Some(4) };
-    log.store().logs.put_observation(&estonia, &log.id, &observation).unwrap();
+    for country in ["EE", "LU"] {
+        let hub = log.membership.snapshot().roster.find(country).unwrap().id;
+        log.store().logs.put_observation(&hub, &log.id, &observation).unwrap();
+    }
     size
 }
 
@@ -47,7 +50,7 @@ async fn an_export_says_how_far_the_log_is_confirmed() {
     // No other hub is connected, so there is nothing to wait for.
     let (answer, _) = export(&node, ExportRequest { wait_s: Some(WAIT_S_MAX), ..ExportRequest::default() }).await;
     let nothing = answer.confirmation.unwrap();
-    assert_eq!((nothing.of, nothing.majority, nothing.confirmed_until), (2, None, None));
+    assert_eq!((nothing.of, nothing.majority, nothing.confirmed_until), (2, Some(2), None));
     assert_eq!((nothing.first_unconfirmed, nothing.missing), (Some(0), vec!["EE".to_owned(), "LU".to_owned()]));
 
     let size = confirm(&node);
@@ -93,4 +96,31 @@ async fn titles_go_only_on_request_and_within_the_scope_and_red_ones_only_on_a_s
     let recent = node.services.catalog.current(&ObjectUuid::parse_hyphenated(&uuid(4)).unwrap()).unwrap();
     log.store().objects.erase_object(&recent.live().unwrap().object).unwrap();
     assert_eq!(export(&node, asking(TitleSelection::WithoutRed)).await.1.unwrap(), ["Open"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduled_exports_resume_pause_when_full_and_delete_only_their_own_files() {
+    let node = TestNode::start(|_| ()).await;
+    publish(&node, 1, 1, "First", "tlp:green").await;
+    publish(&node, 2, 1, "Second", "tlp:green").await;
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("audit");
+    let export = |leaves_max| {
+        let config = serde_json::from_value(json!({ "directory": directory, "keep": "1m", "max_mib": 1 })).unwrap();
+        scheduled::ScheduledExport::new(node.control.export.clone(), config, root.path()).export_next(leaves_max)
+    };
+    let files = || BTreeSet::from_iter(std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()));
+    assert_eq!(export(1).unwrap(), StepProgress::More);
+    assert_eq!(export(100).unwrap(), StepProgress::Idle);
+    assert_eq!(export(1).unwrap(), StepProgress::Idle);
+    let newest = files().pop_last().unwrap();
+    assert!(!String::from_utf8_lossy(&std::fs::read(&newest).unwrap()).contains("tile/entries"), "no leaf is new");
+
+    std::fs::write(newest, vec![0; 1 << 20]).unwrap();
+    assert!(export(1).unwrap_err().message.contains("take 1 MiB"));
+    let manual = directory.join(format!("{}_2026_03.tar", node.services.log.origin.domain()));
+    std::fs::write(&manual, "kept").unwrap();
+    node.pass(61);
+    export(1).unwrap();
+    assert!(manual.exists() && files().len() == 2, "{:?}", files());
 }

@@ -1,0 +1,188 @@
+//! Exports incremental audit bundles on a schedule, for `cresset-audit watch`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::num::NonZeroU64;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_gateway::connector::{
+    self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus};
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::audit_bundle;
+use cresset_protocol::ids::LogId;
+use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
+use cresset_provenance::export::BundleDestination;
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::AuditExportService;
+
+/// The file in the data directory that says what has been exported.
+const POSITION_FILE: &str = "audit-export.json";
+/// New leaves of each log in one bundle, so that a long history is exported in pieces.
+const LEAVES_MAX: u64 = 2_048;
+/// Seconds from the start to the first export. Until the hub has caught up, a bundle would make its peers look silent.
+const START_DELAY_S: u64 = 120;
+
+/// The `[audit_export]` section.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AuditExportConfig {
+    /// Where the bundles are written.
+    pub directory: PathBuf,
+    /// Seconds between exports.
+    #[serde(default = "default_every", deserialize_with = "cresset_hub::duration::deserialize")]
+    every: u64,
+    /// Seconds after which a bundle is deleted.
+    #[serde(default = "default_keep", deserialize_with = "cresset_hub::duration::deserialize")]
+    keep: u64,
+    /// Exports pause while the bundles take this much space.
+    max_mib: Option<NonZeroU64>,
+}
+
+const DEFAULT_MAX_MIB: u64 = 4_096;
+
+const fn default_every() -> u64 {
+    3_600
+}
+
+const fn default_keep() -> u64 {
+    7 * 86_400
+}
+
+/// What has been exported. Without it the export starts again, which the auditor tolerates.
+#[derive(Default, Serialize, Deserialize)]
+struct ExportPosition {
+    directory: PathBuf,
+    bundles: u64,
+    roster: u64,
+    /// Log sizes by log id.
+    sizes: BTreeMap<String, u64>,
+}
+
+/// The connector that writes the bundles.
+#[derive(Clone)]
+pub struct ScheduledExport {
+    service: AuditExportService,
+    config: AuditExportConfig,
+    position_file: PathBuf,
+    handle: ConnectorHandle,
+    has_started: bool,
+}
+
+impl ScheduledExport {
+    /// Creates the connector, without starting it.
+    pub fn new(service: AuditExportService, config: AuditExportConfig, data_dir: &Path) -> Self {
+        let hub = HubInfo::new(&service.lifecycle.log);
+        let schedule = ConnectorSchedule::every(config.every.max(1));
+        let handle = ConnectorHandle::new(&hub, "audit_export", "directory", ConnectorDirection::Push, schedule);
+        Self { service, config, position_file: data_dir.join(POSITION_FILE), handle, has_started: false }
+    }
+
+    pub(super) fn export_next(&self, leaves_max: u64) -> Result<StepProgress, ServiceError> {
+        let lifecycle = &self.service.lifecycle;
+        let directory = &self.config.directory;
+        let prefix = format!("{}_", lifecycle.log.origin.domain());
+        let used = self.delete_expired(&prefix).map_err(|error| cannot_write(directory, &error))?;
+        if used >> 20 >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
+            let error =
+                ServiceError::usage(format!("the bundles in `{}` take {} MiB", directory.display(), used >> 20));
+            return Err(error.hint("delete those that the auditor has, or raise `max_mib`; the export then continues"));
+        }
+        let stored =
+            fs::read(&self.position_file).ok().and_then(|bytes| serde_json::from_slice::<ExportPosition>(&bytes).ok());
+        let before = stored.filter(|stored| stored.directory == *directory).unwrap_or_default();
+        let sizes = before.sizes.iter().filter_map(|(log, size)| Some((LogId::from_hex(log).ok()?, *size)));
+        let mut sizes: BTreeMap<LogId, u64> = sizes.collect();
+
+        let mut scope = self.service.scope(lifecycle.log.id, false)?;
+        let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
+        scope.rosters.retain(|(version, _)| version.0 >= before.roster.min(roster));
+        scope.suspensions.clear();
+        let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, before.bundles));
+        let mut bundle =
+            self.service.store.write_increment(BundleDestination::Archive(&path), &scope, &mut sizes, leaves_max)?;
+        let statement =
+            ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
+        let signature = audit_bundle::sign(lifecycle, &statement, scope.created).map_err(|error| {
+            ServiceError::usage(format!("cannot sign the bundle: {error}")).hint("run `cresset doctor`")
+        })?;
+        bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
+        let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
+
+        let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
+        let after =
+            ExportPosition { directory: directory.clone(), bundles: before.bundles.saturating_add(1), roster, sizes };
+        self.save(&after).map_err(|error| cannot_write(&self.position_file, &error))?;
+        Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
+    }
+
+    fn save(&self, position: &ExportPosition) -> io::Result<()> {
+        // A position that outlived its bundle in a power cut would leave the auditor with a gap.
+        fs::File::open(&self.config.directory)?.sync_all()?;
+        let temporary = self.position_file.with_extension("new");
+        fs::write(&temporary, serde_json::to_vec(position)?)?;
+        fs::rename(temporary, &self.position_file)
+    }
+
+    /// Deletes this hub's old bundles and those that a crash left unfinished. Returns the size of the rest, in bytes.
+    fn delete_expired(&self, prefix: &str) -> io::Result<u64> {
+        // Bundles reveal who received what, so other users must not read them.
+        DirBuilder::new().recursive(true).mode(0o750).create(&self.config.directory)?;
+        let oldest = self.service.lifecycle.log.now().0.saturating_sub(self.config.keep);
+        let mut used = 0;
+        for entry in fs::read_dir(&self.config.directory)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let Some(created) = creation_time(&name, prefix) else { continue };
+            if created < oldest || name.ends_with(".partial") {
+                fs::remove_file(entry.path())?;
+            } else {
+                // The auditor may have just collected it.
+                used += entry.metadata().map_or(0, |file| file.len());
+            }
+        }
+        Ok(used)
+    }
+}
+
+/// The time in the name of a scheduled bundle; `None` for any other file.
+fn creation_time(name: &str, prefix: &str) -> Option<u64> {
+    let (stem, suffix) = name.strip_prefix(prefix)?.split_once(".tar")?;
+    let (time, number) = stem.split_once('_')?;
+    let is_ours =
+        time.len() >= 10 && number.parse::<u64>().is_ok() && (suffix.is_empty() || suffix.ends_with(".partial"));
+    time.parse().ok().filter(|_| is_ours)
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> ServiceError {
+    ServiceError::usage(format!("cannot write `{}`: {error}", path.display()))
+        .hint("check the free space and the permissions, and under systemd `ReadWritePaths`")
+}
+
+impl HubFeature for ScheduledExport {
+    fn targets(&self) -> Vec<TargetStatus> {
+        vec![self.handle.status()]
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move { connector::run(vec![(self.handle.clone(), Self::clone(&self))], stop).await })
+    }
+}
+
+impl Connector for ScheduledExport {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+        if !std::mem::replace(&mut self.has_started, true) {
+            return Ok(StepProgress::Postponed(Duration::from_secs(self.config.every.min(START_DELAY_S))));
+        }
+        // Not on a detached thread, which would keep the database open after the hub has stopped.
+        Ok(tokio::task::block_in_place(|| self.export_next(LEAVES_MAX))?)
+    }
+}

@@ -1,0 +1,97 @@
+//! Incremental audit bundles: the files of a whole bundle that `cresset-audit watch` needs for the new leaves.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use cresset_protocol::ids::{LogId, TreeSize};
+use cresset_protocol::log::bundle::LogPaths;
+use cresset_protocol::log::bundle_signature::Period;
+use cresset_protocol::log::tile::{TILE_LEVEL_MAX, TILE_WIDTH, TileId};
+
+use super::writer::{BundleDestination, BundleWriter, UnfinishedBundle};
+use super::{BundleScope, LogSelection, OpeningSelection, RecordSelection};
+use crate::error::Result;
+use crate::logs::{LogRecord, StoredHead};
+use crate::store::Store;
+
+impl Store {
+    /// Writes the leaves after the sizes in `exported`, and advances those sizes. Each log ends at the first checkpoint after
+    /// `leaves_max` new leaves. The backups that this hub keeps for others are never included.
+    ///
+    /// # Errors
+    /// As [`Store::write_bundle`]. Discard `exported` after an error.
+    pub fn write_increment(
+        &self,
+        destination: BundleDestination<'_>,
+        scope: &BundleScope,
+        exported: &mut BTreeMap<LogId, u64>,
+        leaves_max: u64,
+    ) -> Result<UnfinishedBundle> {
+        let mut writer = BundleWriter::create(destination, scope.created)?;
+        // All sizes are fixed first, so that the logs and the rosters are of the same moment.
+        let mut heads = Vec::new();
+        for record in self.logs.logs()? {
+            if matches!(&scope.logs, LogSelection::Only(ids) if !ids.contains(&record.id)) {
+                continue;
+            }
+            let from = exported.get(&record.id).copied().unwrap_or(0);
+            heads.extend(self.newest_stored_head(&record.id, TreeSize(from))?.map(|newest| (record, from, newest)));
+        }
+        let mut logs = Vec::new();
+        for (record, from, newest) in heads {
+            let size = newest.head.size;
+            let own = record.id == scope.own;
+            let paths = LogPaths(record.id);
+            writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
+            let limit = self.logs.checkpoints(&record.id, TreeSize(from.saturating_add(leaves_max)), 1)?.pop();
+            let last = limit.filter(|limit| limit.head.size < size).unwrap_or(newest);
+            let end = last.head.size;
+            if from < end.0 {
+                writer.add(&paths.checkpoint_at(end), last.note.as_bytes())?;
+                let range = from - from % TILE_WIDTH..end.0;
+                self.export_upper_tiles(&mut writer, &record, size, &range)?;
+                let shows_private = own && scope.openings == OpeningSelection::Private;
+                let mut all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
+                self.export_leaves(&mut writer, &record, size, range.clone(), shows_private.then_some(&mut all))?;
+                if shows_private {
+                    self.export_audit_parts(&mut writer, &record, range, &BTreeSet::new())?;
+                }
+            }
+            exported.insert(record.id, end.0);
+            logs.push(self.finish_log(&mut writer, &record, size, own)?);
+        }
+        self.export_common_files(writer, scope, logs)
+    }
+
+    /// The newest checkpoint whose leaves are all stored. A mirror that lags is searched only from the size `from` on.
+    fn newest_stored_head(&self, log: &LogId, from: TreeSize) -> Result<Option<StoredHead>> {
+        let newest = self.logs.head(log)?;
+        let stored = self.logs.log_size(log)?;
+        match newest {
+            Some(newest) if newest.head.size > stored => Ok(self.heads_over_stored_leaves(log, from, stored)?.pop()),
+            newest => Ok(newest),
+        }
+    }
+
+    /// Writes the Merkle tiles above `range`, which tie its leaves to the earlier ones.
+    fn export_upper_tiles(
+        &self,
+        writer: &mut BundleWriter,
+        record: &LogRecord,
+        size: TreeSize,
+        range: &Range<u64>,
+    ) -> Result<()> {
+        let tree = self.logs.tree(&record.id)?;
+        for level in 1..=TILE_LEVEL_MAX {
+            let leaves_per_tile = TILE_WIDTH.saturating_pow(u32::from(level) + 1);
+            for index in range.start / leaves_per_tile..=range.end / leaves_per_tile {
+                let tile = TileId { level, index };
+                let width = tile.width_in(size);
+                if width > 0 {
+                    writer.add(&LogPaths(record.id).tile(tile, width), &tree.tile_bytes(level, index, width)?)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
