@@ -1,5 +1,7 @@
 //! Opens an audit bundle (a hub's export of logs and rosters) and verifies its files against the manifest.
 
+use std::collections::BTreeSet;
+
 use aws_lc_rs::digest;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
 use cresset_protocol::domain;
@@ -40,10 +42,13 @@ impl<'s> Bundle<'s> {
         Self::open_observed(source, None)
     }
 
-    pub(crate) fn open_observed(
-        source: &'s dyn BundleSource,
-        observer: Option<ProgressObserver<'_>>,
-    ) -> Result<Self, BundleReadError> {
+    /// Reads only the manifest and the signature. Each other file is verified when it is read.
+    pub(crate) fn open_lazily(source: &'s dyn BundleSource) -> Result<Self, BundleReadError> {
+        Self::read_manifest(source).map(|(bundle, _)| bundle)
+    }
+
+    /// Also returns the paths that the source has.
+    fn read_manifest(source: &'s dyn BundleSource) -> Result<(Self, BTreeSet<String>), BundleReadError> {
         let bytes = source.read(MANIFEST_PATH, BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
         let digest = file_digest(&bytes);
@@ -53,8 +58,15 @@ impl<'s> Bundle<'s> {
         }
         let found = source.paths(BUNDLE_FILES_MAX + 2)?;
         let signature = found.get(SIGNATURE_PATH).map(|path| source.read(path, SIGNATURE_BYTES_MAX)).transpose()?;
-        let progress = StageProgress::new(observer, ReplayStage::Files, manifest.files.len() as u64);
-        let bundle = Self { source, manifest, digest, signature };
+        Ok((Self { source, manifest, digest, signature }, found))
+    }
+
+    pub(crate) fn open_observed(
+        source: &'s dyn BundleSource,
+        observer: Option<ProgressObserver<'_>>,
+    ) -> Result<Self, BundleReadError> {
+        let (bundle, found) = Self::read_manifest(source)?;
+        let progress = StageProgress::new(observer, ReplayStage::Files, bundle.manifest.files.len() as u64);
         let mut missing = Vec::new();
         for BundledFile { path, .. } in &bundle.manifest.files {
             progress.advance(1);

@@ -7,6 +7,7 @@ mod static_log;
 mod streams;
 mod terms;
 mod timestamps;
+mod watch;
 
 use std::path::PathBuf;
 
@@ -30,17 +31,19 @@ use self::static_log::VerifyTilesArgs;
 use self::streams::{print, read};
 use self::terms::{RequirementArgs, parse_consortium};
 use self::timestamps::TimestampsArgs;
+use self::watch::WatchArgs;
 use crate::locate::locate;
 
 pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
-        ("Audit a hub", &["replay", "timestamps", "tiles", "keys"]),
+        ("Audit a hub", &["replay", "watch", "timestamps", "tiles", "keys"]),
         ("Ask a question", &["releases", "journey", "transfers", "matches", "members", "policies"]),
         ("Check an accusation", &["evidence"]),
     ],
     examples: &[
         "cresset-audit replay bundle-at bundle-ee --consortium $ID --hub AT",
         "cresset-audit replay at.tar ee.tar lu.tar --consortium $ID --html report.html",
+        "cresset-audit watch inbox --consortium $ID --state watch-state --metrics audit.prom",
         "cresset-audit releases at.tar ee.tar lu.tar --consortium $ID --tlp red --unnamed",
         "cresset-audit releases at.tar --consortium $ID --from AT --to EE --since 2026-03 --until 2026-03 --csv",
         "cresset-audit journey 5f0c2a9e-7d41-4b8a-9c35-1e6f0b7a2d48 at.tar ee.tar lu.tar --consortium $ID",
@@ -73,6 +76,11 @@ enum Command {
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
     /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage, such as a path that is not a readable bundle.
     Replay(ReplayArgs),
+    /// Verify bundles as they arrive, and report forks, rollbacks and silence.
+    ///
+    /// Checks signatures, new leaves and release decisions. Audiences, receipts and transfers need `replay`.
+    /// Exit codes with `--once`: 0 CONSISTENT, 11 STALE, 12 INCOMPLETE, 30 DIVERGED, 40 INVALID; 1 if the watcher itself fails.
+    Watch(WatchArgs),
     /// List the objects that hubs released to each other, and the state of each copy.
     ///
     /// Releases are in the sender's bundle, receipts in the recipient's. The exit code is the verdict, as for `replay`.
@@ -163,6 +171,7 @@ impl Cli {
     pub(crate) fn run(self) -> Result<u8> {
         match self.command {
             Command::Replay(args) => args.run(self.json),
+            Command::Watch(args) => args.run(self.json),
             Command::Releases(args) => args.run(self.json),
             Command::Journey(args) => args.run(self.json),
             Command::Transfers(args) => args.run_for_period(AuditQuery::Transfers, self.json),

@@ -12,11 +12,9 @@ use crate::finding::Findings;
 use crate::log::{LogReplay, ReplaysByLog};
 use crate::membership::log_entry;
 use crate::replicas::{Replica, Replicas};
+use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 use crate::words::when;
-
-/// A log is stale if its newest checkpoint is more than this many seconds older than the bundle.
-pub const STALE_SECONDS: u64 = 30 * 60;
 
 /// Reports missing parts of the logs in scope, and stale logs.
 pub(crate) fn check(

@@ -30,7 +30,7 @@ pub enum QuorumFraction {
 }
 
 /// Minimum number of other Member States for the `majority` and `full` thresholds.
-const QUORUM_STATES_MIN: usize = 3;
+const QUORUM_STATES_MIN: usize = 2;
 
 impl QuorumFraction {
     /// Returns how many of `m` votes are needed, or `None` if `m` is too small for a quorum.
@@ -284,7 +284,7 @@ mod tests {
             assert_eq!([0, 1, 2, 3, 4, 26].map(|m| fraction.needed(m)), expected, "{fraction:?}");
         };
         check(QuorumFraction::Any, [None, Some(1), Some(1), Some(1), Some(1), Some(1)]);
-        check(QuorumFraction::Majority, [None, None, None, Some(2), Some(3), Some(14)]);
-        check(QuorumFraction::Full, [None, None, None, Some(3), Some(3), Some(18)]);
+        check(QuorumFraction::Majority, [None, None, Some(2), Some(2), Some(3), Some(14)]);
+        check(QuorumFraction::Full, [None, None, Some(2), Some(3), Some(3), Some(18)]);
     }
 }

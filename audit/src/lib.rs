@@ -2,7 +2,7 @@
 //!
 //! [`replay::replay`] takes bundles, the consortium id and the required confirmations, and returns a [`report::Report`] with one
 //! [`verdict::Verdict`]. [`replay::examine`] also retains the records for [`questions`] and the HTML [`page`].
-//! [`replay::examine_across`] adds the rosters and bundles of other consortia.
+//! [`replay::examine_across`] adds the rosters and bundles of other consortia. [`watch`] verifies bundles incrementally.
 //!
 //! Invariants: no data is trusted before its digest, signature or commitment is verified; every read is bounded; the same input
 //! produces identical JSON on every machine; data that could not be replayed never passes.
@@ -36,6 +36,7 @@ mod log;
 mod matching;
 mod membership;
 mod names;
+mod notices;
 pub mod page;
 mod partners;
 pub mod policy;
@@ -50,6 +51,7 @@ pub mod report;
 mod request;
 mod scope;
 pub mod signature;
+mod silence;
 pub mod source;
 pub mod static_log;
 pub mod suspensions;
@@ -61,4 +63,5 @@ mod transfers;
 pub mod verdict;
 mod views;
 mod vkey;
+pub mod watch;
 mod words;

@@ -43,6 +43,11 @@ pub(crate) struct PolicyTracker {
 }
 
 impl PolicyTracker {
+    /// Continues after a POLICY leaf that named these policy bundles.
+    pub(crate) fn resume(in_force: Option<Vec<PolicyDigest>>) -> Self {
+        Self { in_force, ..Self::default() }
+    }
+
     pub(crate) fn take(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
         if self.changes.len() < POLICIES_MAX {
             let bundles = share.bundles.iter().map(|digest| BundleInForce::of(digest, known)).collect();

@@ -13,7 +13,6 @@ use crate::alerts::AlertReport;
 use crate::anchor::{anchoring, confirmed_until};
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{ReplayAccumulator, ReplayContext};
-pub use crate::coverage::STALE_SECONDS;
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
 pub use crate::facts::RetainedData;
 use crate::finding::Findings;
@@ -27,12 +26,13 @@ use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Repo
 pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
 use crate::scope::AuditScope;
 use crate::signature::VerifiedBundleSignature;
+pub use crate::silence::STALE_SECONDS;
 use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
 use crate::words::chain;
-use crate::{coverage, crossings, fetches, membership, receipts};
+use crate::{coverage, crossings, fetches, membership, notices, receipts};
 
 pub use self::{
     ReplayOptions as Options, ReplayOutput as Examined, ReplayRequest as Request, RetainedData as Keep,
@@ -245,6 +245,7 @@ fn replay_side(
         logs,
         rosters,
         alerts,
+        notices: notices::collect(&cx, &replays),
         transfers: PartnerReport::all_of(&transfers, &cx.period, results),
         titles: ObjectTitles::of(&bundles),
     };
@@ -342,7 +343,7 @@ fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, findings: &mut Fin
     longest
 }
 
-fn policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {
+pub(crate) fn policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {
     let mut policies = BundleSet::with_baseline();
     for bundle in bundles {
         for path in bundle.below("policy/") {

@@ -24,7 +24,7 @@ pub struct SuspensionReport {
     pub from: u64,
     /// The end of the suspension, in POSIX seconds.
     pub until: u64,
-    /// The reason that the officer gave.
+    /// The reason that the officer gave, followed by `(lifted early)` if the officer later shortened the suspension.
     pub reason: String,
 }
 
@@ -85,13 +85,20 @@ impl Suspensions {
 
     pub(crate) fn report(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
         let domain = |hub: &HubId| chain.current().hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
-        let of = |body: &SuspensionBody| SuspensionReport {
-            hub: domain(&body.hub),
-            officer: plain(&body.role),
-            from: body.issued.0,
-            until: body.until.0,
-            reason: plain(&body.reason),
+        // An officer lifts a suspension by signing it again with an earlier end.
+        let suspensions = self.0.chunk_by(|a, b| (a.issued, a.hub, &a.role) == (b.issued, b.hub, &b.role));
+        let of = |statements: &[SuspensionBody]| {
+            let shortest = statements.first()?;
+            let original = statements.last()?;
+            let note = if shortest.until < original.until { " (lifted early)" } else { "" };
+            Some(SuspensionReport {
+                hub: domain(&original.hub),
+                officer: plain(&original.role),
+                from: original.issued.0,
+                until: shortest.until.0,
+                reason: plain(&original.reason) + note,
+            })
         };
-        self.0.iter().map(of).collect()
+        suspensions.filter_map(of).collect()
     }
 }

@@ -67,3 +67,10 @@ pub(crate) const fn class_name(class: WithdrawReason) -> &'static str {
         WithdrawReason::LegalOrder => "legal-order",
     }
 }
+
+/// Formats a duration in its largest useful unit, like `4 seconds` or `25 days`.
+pub(crate) fn duration(seconds: u64) -> String {
+    let units = [(86_400_u64, "day"), (3_600, "hour"), (60, "minute")];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "second"));
+    count(seconds / length, unit)
+}

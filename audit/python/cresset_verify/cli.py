@@ -8,11 +8,12 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 
+from .incremental import VERDICTS, Series
 from .replay import LogSummary, Result, replay
 from .request import Request
 from .rosters import CHAIN_BYTES_MAX, Chain
 from .sources import Unreadable, locate
-from .verdict import Fault
+from .verdict import Fault, Verdict
 
 USAGE_ERROR = 2
 FINDINGS_SHOWN = 50
@@ -53,6 +54,8 @@ def to_json(result: Result) -> dict[str, object]:
         "verdict": result.verdict.label,
         "exit_code": result.verdict.exit_code,
         "logs": [asdict(log) | {"verdict": log.verdict.label} for log in result.logs],
+        "notices": [notice.to_json() for notice in result.notices],
+        "suspensions": [suspension.to_json() for suspension in result.suspensions],
         "findings": [{"verdict": f.verdict.label, "where": f.where, "what": f.what} for f in result.findings],
     }
 
@@ -66,7 +69,7 @@ def confirmation(log: LogSummary) -> str:
     """Describes the confirmation rule, how far the log meets it, and what to do."""
     if log.states_needed is None:
         remedy = "`--confirmed-by any` accepts one confirmation" if log.other_states else "nobody can confirm it"
-        return f"a quorum needs three other Member States, and there are {log.other_states}: {remedy}"
+        return f"a quorum needs two other Member States, and there are {log.other_states}: {remedy}"
     text = f"{log.states_needed} of {log.other_states} other Member States must confirm a leaf"
     until = None if log.confirmed_until is None else when(log.confirmed_until)
     if until:
@@ -81,6 +84,7 @@ def to_text(result: Result) -> str:
     lines += [f"  {f.verdict.label}: {f.where}: {f.what}" for f in result.findings[:FINDINGS_SHOWN]]
     if len(result.findings) > FINDINGS_SHOWN:
         lines.append(f"  and {len(result.findings) - FINDINGS_SHOWN} more findings: see --json")
+    lines += [f"  {when(n.start)} to {when(n.end)}: {n.text}" for n in result.notices + result.suspensions]
     for log in result.logs:
         scope = f"{log.size_in_scope} in scope" if log.in_scope else "not in scope"
         lines.append(f"{log.origin}: {log.size} leaves, {log.confirmed_size} confirmed, {scope}")
@@ -89,6 +93,23 @@ def to_text(result: Result) -> str:
         if log.history:
             lines.append(f"  history for new members: {len(log.history)} releases, which --json lists")
     return "\n".join([*lines, NOT_CHECKED])
+
+
+def check_series(options: argparse.Namespace) -> int:
+    series = Series(options.consortium, options.now or int(datetime.now(UTC).timestamp()))
+    series.read(sorted(file for folder in options.bundles for file in folder.glob("*.tar") if file.is_file()))
+    found = sorted(series.findings(options.max_age_hours * 3600))
+    worst = max((VERDICTS[kind] for kind, _, _ in found if kind in VERDICTS), default=Verdict.WITNESSED)
+    verdict = worst.label if worst else "CONSISTENT"
+    logs = series.summaries()
+    if options.json:
+        findings = [{"kind": kind, "subject": subject, "what": what} for kind, subject, what in found]
+        print(json.dumps({"verdict": verdict, "exit_code": worst.exit_code, "findings": findings, "logs": logs}))
+    else:
+        lines = [f"  {kind.upper()} {subject}: {what}" for kind, subject, what in found]
+        lines += [f"{log['origin']}: {log['size']} leaves, {log['confirmed_size']} confirmed" for log in logs]
+        print("\n".join([verdict, *lines, NOT_CHECKED]))
+    return worst.exit_code
 
 
 def main() -> int:
@@ -104,7 +125,17 @@ def main() -> int:
     add("--concerning", metavar="HUB", action="append", default=[], help="accept bundles limited to this hub")
     add("--partner-roster", metavar="FILE", type=roster_file, action="append", default=[], help="to verify imports")
     add("--json", action="store_true", help="print the result as JSON")
+    add("--incremental", action="store_true", help="check directories of bundles, like `cresset-audit watch --once`")
+    add("--now", metavar="TIME", type=point_in_time, help="with --incremental: use this time instead of the clock")
+    add("--max-age-hours", metavar="HOURS", type=int, default=3, help="with --incremental: when a hub is overdue")
     options = parser.parse_args()
+    if options.incremental:
+        if not options.consortium or not all(path.is_dir() for path in options.bundles):
+            parser.error("--incremental needs --consortium, and directories that hold the bundles")
+        of_replay = ("confirmed_by", "public_only", "since", "until", "hub", "concerning", "partner_roster")
+        if any(getattr(options, name) != parser.get_default(name) for name in of_replay):
+            parser.error("--incremental takes only --consortium, --now, --max-age-hours and --json")
+        return check_series(options)
     request = Request(
         options.consortium,
         options.confirmed_by,

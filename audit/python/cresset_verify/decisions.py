@@ -32,10 +32,15 @@ def label_of(marking: Marking) -> Label:
     return cbor.read(Label, {key: marking.get(key) for key in (0, 1)})
 
 
-def check_share(log: Replica, entry: Entry, share: Release) -> RosterBody:
-    """Checks a RELEASE against the leaves before it, and returns its roster."""
+def check_policy(log: Replica, entry: Entry, share: Release) -> None:
     policy = next((bundles for at, bundles in reversed(log.records.policies.items()) if at < entry.index), None)
     require(policy == share.bundles, "the bundles are not those of the last POLICY leaf")
+
+
+def check_share(log: Replica, entry: Entry, share: Release) -> RosterBody:
+    """Checks a RELEASE against the leaves before it, and returns its roster."""
+    log.records.release_times.setdefault(share.roster_digest, []).append(entry.leaf.time)
+    check_policy(log, entry, share)
     roster = log.name_roster(entry.index, share.roster_version, share.roster_digest)
     newer = (at for version, at in log.records.rosters.items() if at < entry.index and version > share.roster_version)
     if (at := min(newer, default=None)) is not None:

@@ -7,6 +7,7 @@ from enum import IntEnum
 from . import cbor
 from .crypto import label, mac, sha256
 from .shapes import Opening
+from .tree import leaf_hash
 from .verdict import Fault, require
 
 LAYOUT = struct.Struct(">4sBBHQ32s32s")
@@ -62,6 +63,10 @@ class Leaf:
             fits = leaf.has_header == (kind in (Kind.PUBLISH, Kind.KEYGRANT))
             require(fits and bool(leaf.reason) == (kind == Kind.WITHDRAW), "a leaf's flags do not fit its kind")
         return leaf
+
+    @property
+    def hash(self) -> bytes:
+        return leaf_hash(LAYOUT.pack(b"CRL1", self.kind, 0, self.flags, self.time, self.commitment, self.binding))
 
     @property
     def has_header(self) -> bool:

@@ -4,6 +4,7 @@ from collections import defaultdict
 
 from .leaf import Kind
 from .note import split_origin
+from .notices import STALE_SECONDS
 from .replica import Entry, Replica
 from .request import Request
 from .roster_rules import ACTIVE
@@ -11,8 +12,6 @@ from .rosters import Chain
 from .shapes import Received
 from .slots import ADMITTED, HELD
 from .verdict import Fault, Findings, Verdict, require
-
-STALE_SECONDS = 1800
 
 
 class Logs:
@@ -140,7 +139,7 @@ class Logs:
         """None if there are too few other Member States for the required quorum."""
         states = len(self.other_states(log))
         needed = {"any": 1, "majority": states // 2 + 1, "full": 2 * states // 3 + 1}[self.request.demand]
-        return needed if states >= (1 if self.request.demand == "any" else 3) else None
+        return needed if states >= (1 if self.request.demand == "any" else 2) else None
 
     def confirmed_size(self, log: Replica) -> int:
         sizes = sorted((self.votes[log.id].get(state, 0) for state in self.other_states(log)), reverse=True)

@@ -4,6 +4,7 @@ from . import cbor, note
 from .crypto import label, sha256, u64
 from .leaf import Kind
 from .replica import Entry, Replica
+from .rosters import Chain
 from .shapes import (
     Close,
     Continues,
@@ -124,9 +125,13 @@ class PublicRecords:
         raise Fault("KEY_EPOCH names a key that its roster does not list for this time")
 
     def _judge(self, evidence: Evidence) -> None:
-        """Any roster in force counts: a later one may have ended the key period before the notes' time."""
-        hubs = (hub for roster in reversed(self.log.chain.in_force) for hub in roster.body.hubs)
-        for listed in (log for hub in hubs for log in hub.logs if log.id == evidence.log):
-            if note.convicts(evidence, listed.origin, listed.periods):
-                raise Fault(f"evidence proves two histories of {listed.origin}", Verdict.DIVERGED)
-        raise Fault("the evidence proves nothing")
+        raise Fault(f"evidence proves two histories of {convicted(evidence, self.log.chain)}", Verdict.DIVERGED)
+
+
+def convicted(evidence: Evidence, chain: Chain) -> str:
+    """The origin of the forked log. Any roster in force counts: a later one may have ended the notes' key period."""
+    hubs = (hub for roster in reversed(chain.in_force) for hub in roster.body.hubs)
+    for listed in (log for hub in hubs for log in hub.logs if log.id == evidence.log):
+        if note.convicts(evidence, listed.origin, listed.periods):
+            return listed.origin
+    raise Fault("the evidence proves nothing")

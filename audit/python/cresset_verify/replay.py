@@ -3,17 +3,18 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from . import cbor
+from . import cbor, notices
 from .bundle import Bundle
 from .crypto import label, sha256
 from .logs import Logs
+from .notices import Notice
 from .partners import Agreements
 from .private import PrivateRecords
 from .public import PublicRecords
 from .replica import HistoryRelease, Replica
 from .request import Request, hubs_named
 from .rosters import Chain
-from .shapes import PolicyBundle
+from .shapes import PolicyBundle, Suspension
 from .sources import Source, Unreadable
 from .verdict import Fault, Finding, Findings, Verdict, require
 
@@ -39,6 +40,8 @@ class LogSummary:
 class Result:
     findings: list[Finding]
     logs: list[LogSummary] = field(default_factory=list)
+    notices: list[Notice] = field(default_factory=list)
+    suspensions: list[Notice] = field(default_factory=list)
 
     @property
     def verdict(self) -> Verdict:
@@ -60,13 +63,14 @@ def replay(sources: Sequence[Source], request: Request, partners: Sequence[Chain
     for name in request.concerning:
         with findings.step("scope"):
             require(hubs_named(chain.hubs, name), f"no roster lists the hub {name!r}", Verdict.INCOMPLETE)
-    policies = _policy_bundles(bundles, findings)
+    policies = policy_bundles(bundles, findings)
     agreements = Agreements(chain)
     agreements.read_chains(bundles, partners, findings)
     replicas: list[Replica] = []
+    suspensions: list[Suspension] = []
     for bundle in bundles:
         with findings.step("suspensions"):
-            chain.check_suspensions(bundle)
+            suspensions += chain.read_suspensions(bundle)
         statement = None
         with findings.step("signature.cbor"):
             statement = chain.check_signature(bundle)
@@ -88,7 +92,12 @@ def replay(sources: Sequence[Source], request: Request, partners: Sequence[Chain
         _judge(log, logs, log.id in scope) for log in sorted(logs.counted.values(), key=lambda log: log.origin)
     ]
     counted = [f for f in findings.items if f.only_if_in_scope is None or f.only_if_in_scope in scope]
-    return Result(sorted(dict.fromkeys(counted), key=lambda finding: -finding.verdict), summaries)
+    return Result(
+        sorted(dict.fromkeys(counted), key=lambda finding: -finding.verdict),
+        summaries,
+        notices.of_logs((log for log in logs.counted.values() if log.id in scope), chain, request),
+        notices.of_suspensions(suspensions, chain),
+    )
 
 
 def _open(sources: Sequence[Source], request: Request, findings: Findings) -> list[Bundle]:
@@ -116,7 +125,7 @@ def _longest_chain(bundles: list[Bundle], findings: Findings) -> Chain:
     return longest
 
 
-def _policy_bundles(bundles: list[Bundle], findings: Findings) -> dict[bytes, PolicyBundle]:
+def policy_bundles(bundles: list[Bundle], findings: Findings) -> dict[bytes, PolicyBundle]:
     policies = {}
     for bundle in bundles:
         for path in bundle.below("policy/"):

@@ -24,7 +24,7 @@ from .shapes import (
     Sidecar,
     Statement,
 )
-from .tree import TILE_WIDTH, Tree, leaf_hash, tile_name
+from .tree import TILE_WIDTH, Tree, tile_name
 from .verdict import Fault, Findings, Verdict, require
 
 RECORD_BYTES = 2 + LAYOUT.size
@@ -65,6 +65,8 @@ class Records:
     policies: dict[int, list[bytes]] = field(default_factory=dict)
     erased: set[int] = field(default_factory=set)
     """Leaves whose opening an ERASE leaf covers."""
+    release_times: dict[bytes, list[int]] = field(default_factory=dict)
+    """The times of the RELEASE leaves, by the digest of their roster."""
     close: Close | None = None
     history: list[HistoryRelease] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
@@ -77,6 +79,26 @@ class Records:
     """UUID, version and root."""
     bridged: list[tuple[int, ObjectItem, int]] = field(default_factory=list)
     """Objects that left over a bridge, each with the leaf of its record and the ceiling."""
+
+
+def read_tile(bundle: Bundle, folder: str, first: int, size: int) -> list[Entry]:
+    """The entries of the file that starts at leaf `first`."""
+    name = tile_name(first // TILE_WIDTH, size)
+    width = min(TILE_WIDTH, size - first)
+    data = bundle.need(f"{folder}/tile/entries/{name}")
+    require(len(data) == width * RECORD_BYTES, f"entry bundle {name} has the wrong length")
+    entries: list[Entry] = []
+    for start in range(0, len(data), RECORD_BYTES):
+        leaf = data[start + 2 : start + RECORD_BYTES]
+        require(int.from_bytes(data[start : start + 2]) == len(leaf), f"entry bundle {name} is malformed")
+        entries.append(Entry(first + len(entries), Leaf.parse(leaf)))
+    path = f"{folder}/beside/{name}"
+    items = cbor.parse(Sidecar, bundle.need(path)).items if first == 0 or path in bundle.files else []
+    require(cbor.ascending([*(item.position for item in items), width]), f"sidecar {name} is out of order")
+    for item in items:
+        entries[item.position].header = item.header
+        entries[item.position].opening = item.opening
+    return entries
 
 
 class Replica:
@@ -123,23 +145,9 @@ class Replica:
         self.records.targets.append(LeafRef(log, index, leaf))
 
     def _read_leaves(self) -> list[bytes]:
-        hashes: list[bytes] = []
         for first in range(0, self.size, TILE_WIDTH):
-            name, width = tile_name(first // TILE_WIDTH, self.size), min(TILE_WIDTH, self.size - first)
-            data = self.bundle.need(f"{self.folder}/tile/entries/{name}")
-            require(len(data) == width * RECORD_BYTES, f"entry bundle {name} has the wrong length")
-            for start in range(0, len(data), RECORD_BYTES):
-                leaf = data[start + 2 : start + RECORD_BYTES]
-                require(int.from_bytes(data[start : start + 2]) == len(leaf), f"entry bundle {name} is malformed")
-                self.entries.append(Entry(len(hashes), Leaf.parse(leaf)))
-                hashes.append(leaf_hash(leaf))
-            path = f"{self.folder}/beside/{name}"
-            items = cbor.parse(Sidecar, self.bundle.need(path)).items if first == 0 or path in self.bundle.files else []
-            require(cbor.ascending([*(item.position for item in items), width]), f"sidecar {name} is out of order")
-            for item in items:
-                entry = self.entries[first + item.position]
-                entry.header, entry.opening = item.header, item.opening
-        return hashes
+            self.entries += read_tile(self.bundle, self.folder, first, self.size)
+        return [entry.leaf.hash for entry in self.entries]
 
     def _read_manifest(self) -> LogManifest:
         if not self.entries or self.entries[0].leaf.kind != Kind.GENESIS or not self.entries[0].opening:

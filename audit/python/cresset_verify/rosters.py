@@ -1,6 +1,7 @@
 """The roster chain, conflicting rosters, and suspensions (5.4, 5.5, 5.7, and step 3 of 10.4)."""
 
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import groupby
 
@@ -65,6 +66,21 @@ class Chain:
         for _, twins in groupby(files, _version):
             chain._extend(list(twins))
         return chain
+
+    def add(self, file: bytes) -> None:
+        """Adds the next roster, or one that conflicts with a known version. The versions after a conflict are void."""
+        if sha256(label("roster"), cbor.parse(SignedRoster, file).body) in self.digests:
+            return
+        version = _version(file)
+        if version > len(self.versions):
+            raise Missing(f"an earlier bundle with roster version {version - 1} is missing")
+        earlier = Chain(self.consortium, self._clock)
+        earlier.versions = self.versions[:version]
+        earlier.in_force = [roster for roster in self.in_force if roster.body.version < version]
+        known = self.versions[version] if version < len(self.versions) else []
+        twins = [*known, earlier._verify(file)]
+        self.versions = [*earlier.versions, twins]
+        self.in_force = earlier.in_force + ([] if known else twins)
 
     def _extend(self, files: list[bytes]) -> None:
         version = len(self.versions)
@@ -140,7 +156,7 @@ class Chain:
         verdict = Verdict.INVALID if len(self.versions[version]) == 1 else Verdict.INCOMPLETE
         raise Fault(f"it names another roster of version {version}", verdict)
 
-    def check_suspensions(self, bundle: Bundle) -> None:
+    def read_suspensions(self, bundle: Bundle) -> Iterator[Suspension]:
         rosters = {roster.digest: roster.body for twins in self.versions for roster in twins}
         for signed in cbor.parse(list[SignedSuspension], bundle.get(SUSPENSIONS) or cbor.encode([])):
             body = cbor.parse(Suspension, signed.body)
@@ -152,6 +168,7 @@ class Chain:
             require(0 < body.until - body.issued <= SUSPENSION_SECONDS_MAX, "a suspension has an invalid duration")
             require(body.issued <= bundle.manifest.created + CLOCK_SKEW_SECONDS_MAX, "a suspension is dated ahead")
             require(any(hub.id == body.hub for hub in roster.hubs), "a suspension names an unknown hub")
+            yield body
 
     def check_signature(self, bundle: Bundle) -> ExportStatement | None:
         """What the exporting hub has signed with the keys of the bundle's time, if anything (2.13)."""

@@ -15,12 +15,32 @@ def node_hash(left: bytes, right: bytes) -> bytes:
     return sha256(b"\1", left, right)
 
 
+def root_after(frontier: Sequence[bytes], size: int = 0, leaves: Iterable[bytes] = ()) -> bytes:
+    """The root after appending leaf hashes to the frontier of a tree of `size` leaves."""
+    stack = list(frontier)
+    for count, leaf in enumerate(leaves, size + 1):
+        stack.append(leaf)
+        while len(stack) > count.bit_count():
+            stack[-2:] = [node_hash(*stack[-2:])]
+    root = stack.pop() if stack else sha256()
+    for left in reversed(stack):
+        root = node_hash(left, root)
+    return root
+
+
 class Tree:
     def __init__(self, leaf_hashes: Iterable[bytes]) -> None:
-        self.levels = [list(leaf_hashes)]
+        self.levels: list[list[bytes]] = [[]]
         """The roots of all perfect subtrees, by height."""
-        while len(below := self.levels[-1]) > 1:
-            self.levels.append([node_hash(*pair) for pair in zip(below[::2], below[1::2], strict=False)])
+        self.extend(leaf_hashes)
+
+    def extend(self, leaf_hashes: Iterable[bytes]) -> None:
+        self.hashes.extend(leaf_hashes)
+        for height in range(1, len(self.hashes).bit_length()):
+            if height == len(self.levels):
+                self.levels.append([])
+            new = self.levels[height - 1][2 * len(self.levels[height]) :]
+            self.levels[height] += [node_hash(*pair) for pair in zip(new[::2], new[1::2], strict=False)]
 
     @property
     def hashes(self) -> list[bytes]:
@@ -30,11 +50,7 @@ class Tree:
         return [self.levels[h][(size >> h) - 1] for h in reversed(range(size.bit_length())) if size >> h & 1]
 
     def root(self, size: int | None = None) -> bytes:
-        frontier = self.frontier(len(self.hashes) if size is None else size)
-        root = frontier.pop() if frontier else sha256()
-        for left in reversed(frontier):
-            root = node_hash(left, root)
-        return root
+        return root_after(self.frontier(len(self.hashes) if size is None else size))
 
     def tile(self, level: int, number: int) -> bytes:
         return b"".join(self.levels[8 * level][TILE_WIDTH * number : TILE_WIDTH * (number + 1)])

@@ -32,11 +32,11 @@ class Command(unittest.TestCase):
         (self.bundles[0] / "roster/00000001.cbor").write_bytes(b"")
         self.assertEqual(self.run_on(*self.bundles).returncode, 40)
 
-    def test_too_few_states_for_a_majority_are_named_as_the_cause(self):
+    def test_both_other_states_are_a_majority(self):
         command = [sys.executable, "-m", "cresset_verify", *self.bundles, "--consortium", self.consortium]
         majority = subprocess.run(command, capture_output=True, text=True, check=False)
-        self.assertEqual(majority.returncode, 10)
-        self.assertIn("there are 2: `--confirmed-by any` accepts one confirmation", majority.stdout)
+        self.assertEqual(majority.returncode, 0)
+        self.assertIn("2 of 2 other Member States", majority.stdout)
         for log in json.loads(self.run_on(*self.bundles).stdout)["logs"]:
             self.assertEqual((log["states_needed"], log["other_states"]), (1, 2))
             self.assertIsInstance(log["confirmed_until"], int)

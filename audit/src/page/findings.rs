@@ -5,6 +5,7 @@ use askama::Template;
 use super::activity::SharingActivity;
 use super::verdict::tone;
 use crate::history::CopyState;
+use crate::notices::Notice;
 use crate::report::Report;
 use crate::verdict::Verdict;
 use crate::words::{count, list};
@@ -31,6 +32,7 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
     if let Some(activity) = activity {
         cards.extend(of_activity(activity));
     }
+    cards.extend(of_notices(report));
     let unsigned = report.bundles.iter().filter(|bundle| bundle.signed.is_none()).count() as u64;
     if unsigned > 0 && report.verdict() < Verdict::Diverged {
         let title = format!("{} without the exporting hub's signature", count(unsigned, "bundle"));
@@ -85,6 +87,29 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
         details.push(more);
     }
     Some(FindingCard { tone: tone(verdict), title: title.to_owned(), action, details })
+}
+
+fn of_notices(report: &Report) -> Vec<FindingCard<'static>> {
+    let mut silences =
+        card("note", "A log was silent", "Ask the hub why. A running hub logs something every ten minutes.");
+    let mut rosters = card(
+        "open",
+        "The roster had expired",
+        "Ask the officers why they renewed it late, and whether all members still qualified.",
+    );
+    for notice in &report.notices {
+        match notice {
+            Notice::Silence { .. } => silences.details.push(notice.to_string()),
+            Notice::ExpiredRoster { .. } => rosters.details.push(notice.to_string()),
+        }
+    }
+    let mut cards = vec![rosters, silences];
+    cards.retain(|card| !card.details.is_empty());
+    for card in cards.iter_mut().filter(|card| card.details.len() > QUOTED_MAX) {
+        let more = card.details.split_off(QUOTED_MAX).len();
+        card.details.push(format!("and {more} more, in the full report"));
+    }
+    cards
 }
 
 fn of_activity(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {

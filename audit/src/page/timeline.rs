@@ -11,7 +11,7 @@ use super::text;
 use super::withdrawals::ground;
 use crate::report::Report;
 use crate::terms::{MemberKind, terms};
-use crate::words::{count, list};
+use crate::words::{count, duration, list};
 
 /// The possible intervals of one bar: length in seconds, name, and time format of the axis.
 const INTERVALS: [(u64, &str, &str); 7] = [
@@ -92,7 +92,12 @@ fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)>
     }
     events.extend(alike.into_iter().map(|((time, what), hubs)| (time, format!("{what}: {}.", list(hubs)))));
     let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
-    events.extend(suspensions.map(|by| (by.from, format!("An officer suspends {}: {}", by.hub, by.reason))));
+    events.extend(suspensions.map(|by| {
+        (
+            by.from,
+            format!("An officer suspends {} for {}: {}", by.hub, duration(by.until.saturating_sub(by.from)), by.reason),
+        )
+    }));
     events.extend(
         activity.releases.first().map(|(time, _)| (*time, "The first release covered by this audit.".to_owned())),
     );

@@ -34,6 +34,10 @@ impl RecordChecker<'_, '_> {
             self.invalid(at, fault);
         }
         self.roster_order.note(share.roster_version, share.roster_digest, at.index, at.leaf.time);
+        let named = self.cx.chain.as_ref().and_then(|chain| chain.by_digest(&share.roster_digest));
+        if self.cx.period.contains(at.leaf.time) && named.is_some_and(|roster| roster.body().expires <= at.leaf.time) {
+            self.out.expired_releases.entry(share.roster_digest).or_default().push(at.leaf.time.0);
+        }
         self.out.alerts.note_release(at.index, at.leaf.time.0, &share);
         let key = (self.log, share.uuid, share.version);
         let origin = self.owner.as_ref().map(|owner| owner.hub);

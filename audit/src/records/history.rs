@@ -8,6 +8,8 @@ use cresset_protocol::membership::chain::RosterChain;
 use super::{IndexedLeaf, RecordChecker};
 use crate::tiles::TreeBuilder;
 
+pub(crate) const NO_GRANT: &str = "the history release does not name its grant and parent";
+
 impl RecordChecker<'_, '_> {
     pub(super) fn check_history(
         &mut self,
@@ -19,7 +21,7 @@ impl RecordChecker<'_, '_> {
     ) {
         self.out.counts.history_releases += 1;
         let Some(record) = HistoryRecord::of_table(encoded) else {
-            return self.invalid(at, "the history release does not name its grant and parent");
+            return self.invalid(at, NO_GRANT);
         };
         let earlier_log = (record.parent.log != self.log).then_some(record.parent.log);
         self.target(at, &record.parent, earlier_log, tree);
@@ -30,7 +32,12 @@ impl RecordChecker<'_, '_> {
 }
 
 /// How a release exceeds its grant, if it does. An unknown roster is reported with the decision table.
-fn excess(chain: &RosterChain, share: &ReleaseShare, table: &ReleaseAudit, record: &HistoryRecord) -> Option<String> {
+pub(crate) fn excess(
+    chain: &RosterChain,
+    share: &ReleaseShare,
+    table: &ReleaseAudit,
+    record: &HistoryRecord,
+) -> Option<String> {
     let roster = chain.by_digest(&share.roster_digest)?;
     let is_granted = |hub: &HubPrincipal| match &record.scope.group {
         None => roster.extensions().history_from(&hub.hub).is_some_and(|since| since <= record.first_released),

@@ -1,7 +1,7 @@
 //! Replays a log's records: checks entries against leaves, public records against the roster, and private commitment openings.
 
 mod decisions;
-mod history;
+pub(crate) mod history;
 mod openings;
 mod public;
 mod roster_order;
@@ -13,7 +13,7 @@ mod transfers;
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundledLog, LogPaths, SidecarItem};
 use cresset_protocol::log::entry::Entry;
@@ -37,6 +37,7 @@ use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::policy::PolicyTracker;
 use crate::signature::VerifiedBundleSignature;
+use crate::silence::SilenceDetector;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
@@ -82,6 +83,10 @@ pub(crate) struct RecordsReplay {
     pub(crate) transfers: TransferRecords,
     /// The number of leaves that a valid checkpoint covers.
     pub(crate) signed_size: u64,
+    /// The start and end of each silence.
+    pub(crate) silences: Vec<(u64, u64)>,
+    /// The times of the audited period's releases that were decided under an expired roster.
+    pub(crate) expired_releases: BTreeMap<RosterDigest, Vec<u64>>,
 }
 
 /// Statistics of one log for the report.
@@ -141,6 +146,7 @@ pub(crate) struct RecordChecker<'a, 'c> {
     owner: Option<LogOwner>,
     prologue: Option<PreviousGeneration>,
     heads: HeadsTable,
+    silence: SilenceDetector,
     releases: BTreeMap<Commitment, OpenRelease>,
     /// The RELEASE whose key grants and views are being read. A hub appends them consecutively.
     current_release: Option<Commitment>,
@@ -186,6 +192,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             owner,
             prologue,
             heads: HeadsTable::new(),
+            silence: SilenceDetector::default(),
             releases: BTreeMap::new(),
             current_release: None,
             roster_order: RosterOrder::new(cx.chain.as_ref()),
@@ -211,6 +218,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
+        self.out.silences.extend(self.silence.observe(leaf));
         let place = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
         if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
             self.invalid(&place, format!("misplaced or missing {kind} at leaf {index}"));

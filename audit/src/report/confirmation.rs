@@ -47,12 +47,12 @@ fn rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
     let of = votes.of;
     match votes.needed {
         Some(needed) => format!(
-            "A leaf is confirmed once it is recorded in the logs of {needed} of the {of} other Member States \
+            "A leaf is confirmed once it is recorded in the logs of {needed} of {of} other Member States \
              (`--confirmed-by {name}`)."
         ),
         None if of == 0 => "No other Member State has an active hub, so no leaf can be confirmed.".to_owned(),
         None => format!(
-            "`--confirmed-by {name}` needs at least three other Member States, and this consortium has {of}, so no leaf \
+            "`--confirmed-by {name}` needs at least two other Member States, and this consortium has {of}, so no leaf \
              counts as confirmed."
         ),
     }

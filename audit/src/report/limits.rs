@@ -63,7 +63,7 @@ impl AuditLimitations {
         let mut tallies = logs.iter().filter_map(|log| log.confirmations.as_ref());
         if tallies.any(|tally| tally.needed.is_none() && tally.demand != "policy file") {
             list.push(
-                "There are fewer than three other Member States with an active hub: no quorum can confirm.".to_owned(),
+                "There are fewer than two other Member States with an active hub: no quorum can confirm.".to_owned(),
             );
         }
         if logs.iter().any(|log| log.scope_end < log.size) {

@@ -19,6 +19,7 @@ use crate::bundle::Bundle;
 use crate::context::ReplayAccumulator;
 use crate::finding::Finding;
 use crate::journey::ObjectJourney;
+use crate::notices::Notice;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
 use crate::request::{ReplayOptions, ReplayRequest};
 pub use crate::scope::ScopeSource;
@@ -78,6 +79,8 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// The number of findings omitted because of the limit.
     pub findings_omitted: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notices: Vec<Notice>,
     /// Where the inputs of the decisions come from.
     pub decision_inputs: DecisionInputs,
     /// What the replay cannot prove.
@@ -142,6 +145,7 @@ pub(crate) struct ReportParts {
     pub(crate) chosen_by: Option<ScopeSource>,
     pub(crate) logs: Vec<LogReport>,
     pub(crate) rosters: Option<RosterReport>,
+    pub(crate) notices: Vec<Notice>,
     pub(crate) alerts: AlertReport,
     pub(crate) transfers: Vec<PartnerReport>,
     pub(crate) titles: ObjectTitles,
@@ -184,8 +188,17 @@ impl Report {
         replayed: ReportParts,
         mut gathered: ReplayAccumulator,
     ) -> Self {
-        let ReportParts { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts, transfers, titles } =
-            replayed;
+        let ReportParts {
+            consortium,
+            bundles,
+            chosen_by: scope_chosen_by,
+            logs,
+            rosters,
+            notices,
+            alerts,
+            transfers,
+            titles,
+        } = replayed;
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
@@ -219,6 +232,7 @@ impl Report {
             transfers,
             findings,
             findings_omitted,
+            notices,
             decision_inputs: DecisionInputs { verified: VERIFIED_INPUTS, claimed: CLAIMED_INPUTS },
             limits,
             titles,

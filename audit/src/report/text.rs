@@ -87,7 +87,7 @@ impl Report {
     }
 
     fn write_findings(&self, out: &mut String) -> std::fmt::Result {
-        if self.findings.is_empty() {
+        if self.findings.is_empty() && self.notices.is_empty() {
             return writeln!(out, "\nNo findings.");
         }
         writeln!(out, "\nFindings")?;
@@ -97,7 +97,7 @@ impl Report {
         if self.findings_omitted > 0 {
             writeln!(out, "  and {} more", self.findings_omitted)?;
         }
-        Ok(())
+        self.notices.iter().try_for_each(|notice| writeln!(out, "  NOTICE: {notice}"))
     }
 
     fn write_alerts(&self, out: &mut String) -> std::fmt::Result {

@@ -152,9 +152,13 @@ fn suspensions_are_shown_if_an_officer_signed_them() {
         role: "officer-0".to_owned(),
     };
     let signed_by = |officer: usize| {
-        let signatures = story.consortium.officers[officer].sign_officer(&body.signing_bytes());
+        let sign = |body: SuspensionBody| {
+            let signatures = story.consortium.officers[officer].sign_officer(&body.signing_bytes());
+            body.sign_with(signatures)
+        };
+        let lifted = SuspensionBody { until: UnixSeconds(START + 14), ..body.clone() };
         let mut bundle = story.export(0);
-        let file = codec::encode(&vec![body.clone().sign_with(signatures)]);
+        let file = codec::encode(&vec![sign(body.clone()), sign(lifted)]);
         bundle.0.insert(SUSPENSIONS_PATH.to_owned(), file);
         reseal(&mut bundle);
         audit(&story, &bundle)
@@ -162,6 +166,9 @@ fn suspensions_are_shown_if_an_officer_signed_them() {
     let report = signed_by(0);
     assert_eq!(report.verdict(), audit(&story, &story.export(0)).verdict());
     assert!(report.to_text().contains("`officer-0` suspended hub.lu.example"), "{}", report.to_text());
+    let suspensions = report.rosters.unwrap().suspensions;
+    let shown: Vec<_> = suspensions.iter().map(|one| (one.until - one.from, one.reason.as_str())).collect();
+    assert_eq!(shown, [(4, "token lost (lifted early)")]);
     expect(&signed_by(1), Verdict::Invalid, "signature of `officer-0` does not verify");
 }
 

@@ -1,5 +1,6 @@
 //! Repeats every test replay with the Python verifier, which must reach the same result.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
@@ -50,6 +51,21 @@ pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
     assert_eq!(output.status.code(), Some(exit_code), "the verifiers disagree on `{arguments}`:\n{said}");
 }
 
+/// Asserts that the Python verifier finds the same in a directory of bundles as `cresset-audit watch`.
+#[track_caller]
+pub fn compare_watch(directory: &Path, arguments: &str, ours: &Value) {
+    let Some(mut command) = python("cresset_verify") else { return };
+    let output = command.current_dir(directory).arg("--incremental").args(arguments.split(' ')).output().unwrap();
+    assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+    let second: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let summary = |status: &Value| {
+        let findings = status["findings"].as_array().unwrap().iter();
+        let findings: BTreeSet<String> = findings.map(|one| format!("{} {}", one["kind"], one["subject"])).collect();
+        json!([status["verdict"], findings, status["logs"]])
+    };
+    assert_eq!(summary(&second), summary(ours), "the verifiers disagree:\n{second:#}\n{ours:#}");
+}
+
 /// Replays with both verifiers, and asserts that they agree on the verdict and on how far each log is confirmed.
 #[track_caller]
 pub fn replay(request: &ReplayRequest<'_>) -> Report {
@@ -60,6 +76,9 @@ pub fn replay(request: &ReplayRequest<'_>) -> Report {
     let needs_cedar = decisive.peek().is_some() && decisive.all(|finding| finding.what.contains(NEEDS_CEDAR));
     assert!(second["verdict"] == verdict || needs_cedar, "the verifiers disagree:\n{second:#}\n{}", report.to_text());
     if report.findings.is_empty() {
+        let whole = serde_json::to_value(&report).unwrap();
+        assert_eq!(second["notices"], whole.get("notices").cloned().unwrap_or(json!([])));
+        assert_eq!(second["suspensions"], whole["rosters"]["suspensions"]);
         let ours = serde_json::to_value(&report.logs).unwrap();
         let summary = |logs: &Value, confirmed: &str| {
             let row = |log: &Value| {

@@ -88,7 +88,9 @@ fn a_bundle_of_one_month_is_complete_only_for_that_month() {
     months.write("march", &months.traffic.export_part(AT, march, &[]));
     let options = "--since 2027-03-01T00:00:00Z --until 2027-03-31T23:59:59Z";
     months.run("replay march.tar").expect(12, &[options]);
-    months.run(&format!("replay march.tar ee.tar {options}")).expect(0, &["No findings", "are outside the scope"]);
+    months
+        .run(&format!("replay march.tar ee.tar {options}"))
+        .expect(0, &["Findings\n  NOTICE", "are outside the scope"]);
     months.run("releases march.tar --since 2027-02 --until 2027-03").expect(12, &["INCOMPLETE, there may be more"]);
     let given = months.run(&format!("releases march.tar --to FI --json {options}")).expect(0, &[]);
     assert_eq!(given.rows(&["tlp"]), ["TLP:GREEN", "TLP:AMBER"]);

@@ -12,7 +12,7 @@ fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
     months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
     months.traffic.story.logs[AT].checkpoint();
     months.write("fresh", &months.traffic.export(AT));
-    let rule = "2 of the 3 other Member States";
+    let rule = "2 of 3 other Member States";
     let extent = "for everything logged until 2027-04-04T11:59:59Z";
     let until = "--until 2027-04-04T11:59:59Z";
     for command in
@@ -32,8 +32,26 @@ fn too_few_states_for_a_majority_are_named_as_the_cause() {
     let mut months = ArchivesFixture::pass();
     months.traffic.story.consortium.change(|body| body.hubs[3].status = HubStatus::Suspended);
     months.write("small", &months.traffic.export(AT));
+    months.run("replay small.tar").expect(0, &["WITNESSED", "2 of 2"]);
+    months.traffic.story.consortium.change(|body| body.hubs[2].status = HubStatus::Suspended);
+    months.write("small", &months.traffic.export(AT));
     let told =
-        ["this consortium has 2", "has recorded it up to leaf", "A new export does not help", "--confirmed-by any"];
+        ["this consortium has 1", "has recorded it up to leaf", "A new export does not help", "--confirmed-by any"];
     months.run("replay small.tar").expect(10, &told);
-    months.run("replay small.tar --confirmed-by any").expect(0, &["1 of the 2 other Member States"]);
+    months.run("replay small.tar --confirmed-by any").expect(0, &["1 of 1 other Member States"]);
+}
+
+#[test]
+fn past_silences_and_expired_rosters_are_reported_without_changing_the_verdict() {
+    let months = ArchivesFixture::pass();
+    let silence = "hub.at.example/prov/1 logged nothing from 2027-02-28T23:59:59Z until 2027-03-31T23:59:00Z";
+    let expired = "expired at 2026-09-22T14:13:20Z and was in use until 2027-04-04T00:00:00Z";
+    months.run("replay at.tar").expect(0, &[silence, expired, "4 releases under it"]);
+    let april = months.run("replay at.tar --since 2027-04-01T00:00:00Z").expect(0, &["1 release under it"]);
+    assert!(!april.stdout.contains(silence), "{}", april.stdout);
+    months.run("replay at.tar --html page.html").expect(0, &[]);
+    let page = std::fs::read_to_string(months.path("page.html")).unwrap();
+    assert!(page.contains("A log was silent") && page.contains(expired), "{page}");
+    // This also compares the notices of the two verifiers.
+    crate::support::replay(&months.traffic.story.consortium.request(&[&months.traffic.export(AT)]));
 }

@@ -11,6 +11,7 @@ mod questions;
 mod timestamps;
 mod titles;
 mod transfers;
+mod watch;
 
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};

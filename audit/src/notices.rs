@@ -1,0 +1,86 @@
+//! Findings that do not change the verdict: past silences, and periods without a valid roster.
+
+use std::fmt;
+
+use cresset_protocol::membership::chain::RosterChain;
+use serde::Serialize;
+
+use crate::context::ReplayContext;
+use crate::log::{LogReplay, ReplaysByLog};
+use crate::words::{count, duration, when};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub(crate) enum Notice {
+    Silence { origin: String, from: u64, until: u64 },
+    ExpiredRoster { version: u64, from: u64, until: u64, releases: u64 },
+}
+
+/// The notices that overlap the audited period: silences by log and time, then rosters by version.
+pub(crate) fn collect(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
+    let mut logs: Vec<&LogReplay> = replays.values().filter(|log| cx.scope.contains(&log.listed.log)).collect();
+    logs.sort_by_key(|log| log.listed.origin.to_string());
+    let mut notices = Vec::new();
+    for log in &logs {
+        let silences = log.records.silences.iter();
+        notices.extend(silences.map(|&(from, until)| Notice::Silence {
+            origin: log.listed.origin.to_string(),
+            from,
+            until,
+        }));
+    }
+    notices.extend(cx.chain.iter().flat_map(|chain| expired_rosters(chain, &logs)));
+    notices.retain(|notice| {
+        let (Notice::Silence { from, until, .. } | Notice::ExpiredRoster { from, until, .. }) = notice;
+        cx.period.since.is_none_or(|start| start.0 <= *until) && cx.period.until.is_none_or(|end| *from <= end.0)
+    });
+    notices
+}
+
+fn expired_rosters(chain: &RosterChain, logs: &[&LogReplay]) -> Vec<Notice> {
+    let rosters = chain.in_force();
+    let end_of_logs = logs.iter().map(|log| log.newest.0).max().unwrap_or(0);
+    let ends = rosters.iter().skip(1).map(|next| next.body().issued.0).chain([end_of_logs]);
+    let mut notices = Vec::new();
+    for (roster, replaced) in rosters.iter().zip(ends) {
+        let times = logs.iter().filter_map(|log| log.records.expired_releases.get(&roster.digest())).flatten();
+        let releases = times.clone().count() as u64;
+        // A hub that was away may have used the roster after it was replaced.
+        let until = times.copied().fold(replaced, u64::max);
+        let from = roster.body().expires.0;
+        if from <= until {
+            notices.push(Notice::ExpiredRoster { version: roster.version().0, from, until, releases });
+        }
+    }
+    notices
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silence { origin, from, until } => {
+                write!(
+                    f,
+                    "{origin} logged nothing from {} until {} ({})",
+                    when(*from),
+                    when(*until),
+                    duration(until - from)
+                )
+            }
+            Self::ExpiredRoster { version, from, until, releases } => {
+                let start = when(*from);
+                let end = when(*until);
+                write!(
+                    f,
+                    "roster version {version} expired at {start} and was in use until {end} ({})",
+                    duration(until - from)
+                )?;
+                write!(f, "; the bundles show {} under it in that time", count(*releases, "release"))?;
+                if *releases > 0 {
+                    write!(f, ": see `cresset-audit releases --since {start} --until {end}`")?;
+                }
+                Ok(())
+            }
+        }
+    }
+}

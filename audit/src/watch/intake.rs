@@ -1,0 +1,160 @@
+//! Verifies one bundle against the watcher's state.
+
+use std::io;
+use std::path::Path;
+
+use cresset_crypto::Verifier;
+use cresset_protocol::codec;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::limits::ROSTER_FRAME_BYTES_MAX;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::roster::SignedRoster;
+
+use super::error::{IntakeError, IntakeResult, invalid, require};
+use super::leaves::LogReader;
+use super::logs::{FORK, NewFindings};
+use super::state::{FindingKind, Prerequisite, SeenFile, WatchFinding, WatchState};
+use super::tree::StoredTree;
+use super::{decisions, logs};
+use crate::archive::TarBundle;
+use crate::bundle::Bundle;
+use crate::membership::log_entry;
+use crate::signature::VerifiedBundleSignature;
+use crate::words::when;
+
+/// How far a bundle may be dated ahead. One from the future would make every other log look silent.
+const CLOCK_SKEW_SECONDS_MAX: u64 = 300;
+
+/// The verification of one file.
+pub(super) struct Intake<'w> {
+    pub(super) consortium: ConsortiumId,
+    pub(super) directory: &'w Path,
+    pub(super) state: &'w mut WatchState,
+    pub(super) path: &'w Path,
+    pub(super) now: u64,
+    pub(super) seen: SeenFile,
+    pub(super) found: NewFindings,
+}
+
+impl Intake<'_> {
+    /// Fails only if the watcher's own directory does.
+    pub(super) fn run(mut self, chain: &mut Option<RosterChain>) -> io::Result<()> {
+        if let Err(error) = self.read_bundle(chain) {
+            self.note(error, "the bundle")?;
+        }
+        for (kind, subject, what) in self.found {
+            self.state.record(WatchFinding { kind, subject, what, time: self.now });
+        }
+        self.state.files.insert(self.path.display().to_string(), self.seen);
+        Ok(())
+    }
+
+    fn note(&mut self, error: IntakeError, part: &str) -> io::Result<()> {
+        match error {
+            IntakeError::Unreadable(what) => self.seen.problem = Some(what),
+            IntakeError::Waiting(prerequisite, what) => {
+                self.seen.waits_for.push(prerequisite);
+                self.seen.problem = Some(what);
+            }
+            IntakeError::Invalid(what) => {
+                self.found.push((FindingKind::Invalid, self.path.display().to_string(), format!("{part}: {what}")));
+            }
+            IntakeError::Fork => self.found.push((FindingKind::Fork, part.to_owned(), FORK.to_owned())),
+            IntakeError::State(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn read_bundle(&mut self, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
+        let archive = TarBundle::open(self.path).map_err(|error| IntakeError::Unreadable(format!("it {error}")))?;
+        let bundle = Bundle::open_lazily(&archive)?;
+        let manifest = bundle.manifest();
+        if manifest.consortium != self.consortium {
+            return Err(IntakeError::Unreadable(format!("it is of another consortium, {}", manifest.consortium)));
+        }
+        let due = manifest.created.0.saturating_sub(CLOCK_SKEW_SECONDS_MAX);
+        if due > self.now {
+            let what = format!("it is dated {}; check the hub's clock and this one", when(manifest.created.0));
+            return Err(IntakeError::Waiting(Prerequisite::Time(due), what));
+        }
+        extend_chain(&bundle, chain)?;
+        let chain = chain.as_ref().ok_or_else(|| missing_roster(0))?;
+        if chain.is_disputed() {
+            let what = format!("a quorum has signed several rosters of version {}", chain.current().version());
+            self.found.push((FindingKind::Fork, "roster".to_owned(), what));
+        }
+        let signature = VerifiedBundleSignature::verify(&bundle, chain).map_err(IntakeError::Invalid)?;
+        if let Some(signature) = &signature {
+            let newest = self.state.exports.entry(signature.by.clone()).or_default();
+            *newest = signature.time.max(*newest);
+        }
+        for listed in &manifest.logs {
+            let Some((hub, entry)) = log_entry(chain, &listed.log) else { continue };
+            let reader = LogReader { bundle: &bundle, listed, chain, hub, entry };
+            if let Err(error) = self.read_log(&reader, signature.as_ref().filter(|_| listed.own)) {
+                self.note(error, &entry.origin)?;
+            }
+        }
+        Ok(self.compare_heads(chain)?)
+    }
+
+    /// `signature` is the bundle's, if the log's own hub made it.
+    fn read_log(&mut self, reader: &LogReader<'_>, signature: Option<&VerifiedBundleSignature>) -> IntakeResult<()> {
+        require(reader.listed.origin.as_str() == reader.entry.origin, "the manifest names another origin")?;
+        let tree = StoredTree::open(self.directory, &reader.listed.log)?;
+        let log = self.state.logs.entry(reader.listed.log).or_default();
+        logs::check_newest(reader, log, &tree, signature.map(|signature| signature.time), &mut self.found)?;
+        logs::extend(reader, log, &tree, &mut self.found)?;
+        if signature.is_some_and(|signature| signature.scope_options().is_none()) {
+            decisions::check(reader, log, &tree, &mut self.found)?;
+        }
+        Ok(())
+    }
+
+    /// Compares the newest root that each hub has recorded for each other log with the stored tree.
+    fn compare_heads(&mut self, chain: &RosterChain) -> io::Result<()> {
+        let sizes: Vec<_> = self.state.logs.iter().map(|(id, log)| (*id, log.verified.size)).collect();
+        for (id, size) in sizes {
+            let tree = StoredTree::open(self.directory, &id)?;
+            for (witness_id, witness) in &mut self.state.logs {
+                let Some(head) = witness.heads.get(&id).copied().filter(|head| head.size.0 <= size) else { continue };
+                witness.heads.remove(&id);
+                if tree.root_at(head.size.0)? == head.root {
+                    witness.confirms.insert(id, head.size.0);
+                } else if let Some(((_, log), (by, _))) = log_entry(chain, &id).zip(log_entry(chain, witness_id)) {
+                    let what = format!("{} has recorded a different history of it", by.domain);
+                    self.found.push((FindingKind::Fork, log.origin.clone(), what));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
+    for path in bundle.below("roster/") {
+        let signed: SignedRoster = codec::decode(&bundle.require(path)?, ROSTER_FRAME_BYTES_MAX).map_err(invalid)?;
+        let version: u64 = path.split(['/', '.']).nth(1).unwrap_or_default().parse().map_err(invalid)?;
+        if version > chain.as_ref().map_or(0, |chain| chain.current().version().0 + 1) {
+            return Err(missing_roster(version - 1));
+        }
+        match chain {
+            Some(chain) if chain.by_digest(&roster_digest(&signed.body)).is_some() => {}
+            Some(chain) => {
+                chain.accept(&signed, bundle.manifest().created, &Verifier).map_err(invalid)?;
+            }
+            None => {
+                *chain = Some(RosterChain::found(&bundle.manifest().consortium, &signed, &Verifier).map_err(invalid)?)
+            }
+        }
+    }
+    Ok(())
+}
+
+fn missing_roster(version: u64) -> IntakeError {
+    IntakeError::Waiting(
+        Prerequisite::Roster(version),
+        format!("an earlier bundle with roster version {version} is missing"),
+    )
+}

@@ -1,0 +1,93 @@
+//! Reads one log of a bundle, which may have only some of its leaves.
+
+use std::ops::Range;
+
+use cresset_crypto::Verifier;
+use cresset_protocol::ids::LogId;
+use cresset_protocol::log::bundle::{BundledLog, LogPaths, Sidecar, decode_leaves};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::{HubEntry, LogEntry};
+use cresset_protocol::signing::LogKeys;
+
+use super::error::{IntakeError, IntakeResult, invalid, require};
+use super::state::Prerequisite;
+use crate::bundle::Bundle;
+
+/// A log in a bundle, with what the roster says about it.
+pub(super) struct LogReader<'a> {
+    pub(super) bundle: &'a Bundle<'a>,
+    pub(super) listed: &'a BundledLog,
+    pub(super) chain: &'a RosterChain,
+    pub(super) hub: &'a HubEntry,
+    pub(super) entry: &'a LogEntry,
+}
+
+impl LogReader<'_> {
+    pub(super) fn paths(&self) -> LogPaths {
+        LogPaths(self.listed.log)
+    }
+
+    /// Verifies a checkpoint. `None` if it was signed with expired keys, as by a hub that missed a key change.
+    pub(super) fn checkpoint(&self, path: &str, size: u64) -> IntakeResult<Option<SignedCheckpoint>> {
+        let note = String::from_utf8(self.bundle.require(path)?).map_err(invalid)?;
+        let (_, time) = SignedCheckpoint::claims(&note).map_err(invalid)?;
+        let open = |keys: &LogKeys| SignedCheckpoint::open(&note, &self.listed.origin, keys, &Verifier).ok();
+        let Some(signed) = self.entry.keys_at(time).and_then(open) else {
+            let mut expired = self.entry.keys.iter().filter(|period| period.until.is_some_and(|until| until <= time));
+            require(expired.any(|period| open(&period.keys).is_some()), "a checkpoint's signatures do not verify")?;
+            return Ok(None);
+        };
+        require(signed.checkpoint.size.0 == size, "a checkpoint has the wrong size")?;
+        Ok(Some(signed))
+    }
+
+    /// The size of the bundle's last stored checkpoint, if it is after `position`. Fails if the bundle's leaves start later.
+    pub(super) fn end_after(
+        &self,
+        position: u64,
+        missing: fn(LogId, u64) -> Prerequisite,
+    ) -> IntakeResult<Option<u64>> {
+        let log = self.listed.log;
+        let checkpoints = format!("logs/{log}/checkpoints/");
+        let sizes =
+            self.bundle.below(&checkpoints).filter_map(|path| path.strip_prefix(&checkpoints)?.parse::<u64>().ok());
+        let Some(end) = sizes.max().filter(|end| *end > position) else { return Ok(None) };
+        require(end <= self.listed.size.0, "a checkpoint lies beyond the end of the log")?;
+        let entries = format!("logs/{log}/tile/entries/");
+        let tiles = self.bundle.below(&entries).filter_map(|path| parse_number_path(path.strip_prefix(&entries)?));
+        let first = tiles.map(|(number, _)| number.saturating_mul(TILE_WIDTH)).min().unwrap_or(end);
+        if first > position {
+            let what = format!(
+                "an earlier bundle with leaves {position} to {} of {} is missing",
+                first - 1,
+                self.entry.origin
+            );
+            return Err(IntakeError::Waiting(missing(log, first), what));
+        }
+        Ok(Some(end))
+    }
+
+    /// The entries of `range` with their indexes, one file at a time. Nothing in them is verified yet.
+    pub(super) fn entries(&self, range: Range<u64>) -> impl Iterator<Item = IntakeResult<Vec<(u64, Entry)>>> {
+        let numbers = range.start / TILE_WIDTH..range.end.div_ceil(TILE_WIDTH);
+        numbers.map(move |number| self.tile(number, &range))
+    }
+
+    fn tile(&self, number: u64, range: &Range<u64>) -> IntakeResult<Vec<(u64, Entry)>> {
+        let width = TileId { level: 0, index: number }.width_in(self.listed.size);
+        let leaves = decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?).map_err(invalid)?;
+        require(leaves.len() as u64 == width, "a file has the wrong number of leaves")?;
+        let sidecar = self.bundle.read(&self.paths().sidecar(number, width))?;
+        let sidecar = sidecar.map(|bytes| Sidecar::decode(&bytes)).transpose().map_err(invalid)?.unwrap_or_default();
+        let mut items = sidecar.items.into_iter().peekable();
+        let entries = (0..=u8::MAX).zip(leaves).map(|(position, leaf)| {
+            let item = items.next_if(|item| item.position == position);
+            let (header, opening) = item.map_or((None, None), |item| (item.header, item.opening));
+            (number * TILE_WIDTH + u64::from(position), Entry { leaf, header, opening })
+        });
+        Ok(entries.filter(|(index, _)| range.contains(index)).collect())
+    }
+}
