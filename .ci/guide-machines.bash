@@ -7,6 +7,7 @@ export PATH=$CRESSET_BIN:$PATH
 module=${CRESSET_SOFTHSM:-/usr/lib/softhsm/libsofthsm2.so}
 [ -f "$module" ] || { echo "the guides use SoftHSM 2 (apt install softhsm2)"; exit 1; }
 mkdir "$SCRATCH/exchange" "$SCRATCH/here"
+desk_port=$(cresset-testnet ports 1)
 exec 3>&1 # the log, also while a block's output goes into `printed`
 cp "$(dirname "${BASH_SOURCE[0]}")/../deploy/config/cresset.toml" "$SCRATCH/example.toml"
 
@@ -81,7 +82,7 @@ as_here() { # BLOCK FIRST
     if [ -d "$hub" ]; then changes+=(-e "s/\b$(basename "$hub")\.example:8443/127.0.0.1:$(cut -d' ' -f3 "$hub/ports")/g"); fi
   done
   sed "${changes[@]}" -e "s#/usr/lib/softhsm/libsofthsm2.so#$module#" -e "s/[a-z0-9.-]*:7443/127.0.0.1:$port/g" \
-    -e "s/0\.0\.0\.0:8443/127.0.0.1:$national_port/g" \
+    -e "s/0\.0\.0\.0:8443/127.0.0.1:$national_port/g" -e "s/[a-z0-9.-]*:7480/127.0.0.1:$desk_port/g" \
     -e 's/{ source = "prompt" }/{ source = "file", path = "pin" }/' "$SCRATCH/blocks/$1"
 }
 
@@ -133,6 +134,7 @@ cresset-pki() {
   esac
 }
 cresset() {
+  if [ "$1 ${2:-}" = "enrol request" ]; then set -- "$@" --so-pin-file pin; fi
   if [ "$1 ${2:-}" = "roster consent" ]; then second_operator "$@"; fi
   if [ "$1 ${2:-}" = "plan approve" ]; then
     as_somebody_else "$@"
