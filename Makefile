@@ -67,8 +67,8 @@ test-install: package ## lintian, then the packages under systemd in a fresh Deb
 	deploy/package/test-install dist $(OLDER)
 
 test-monitoring: ## the alert rules, also on a hub whose connectors lose their peers (promtool, from Debian's prometheus)
-	promtool check rules deploy/prometheus/rules.yml
-	promtool test rules deploy/prometheus/rules-test.yml
+	promtool check rules deploy/prometheus/*rules.yml
+	promtool test rules deploy/prometheus/*rules-test.yml
 	@$(MAKE) --no-print-directory programs
 	python3 -B testnet/clients/connector_outages.py
 

@@ -33,13 +33,21 @@ class Command(unittest.TestCase):
         self.assertEqual(self.run_on(*self.bundles).returncode, 40)
 
     def test_both_other_states_are_a_majority(self):
-        command = [sys.executable, "-m", "cresset_verify", *self.bundles, "--consortium", self.consortium]
+        command = [sys.executable, "-m", "cresset_verify", self.bundles[0], "--consortium", self.consortium]
         majority = subprocess.run(command, capture_output=True, text=True, check=False)
         self.assertEqual(majority.returncode, 0)
         self.assertIn("2 of 2 other Member States", majority.stdout)
         for log in json.loads(self.run_on(*self.bundles).stdout)["logs"]:
             self.assertEqual((log["states_needed"], log["other_states"]), (1, 2))
             self.assertIsInstance(log["confirmed_until"], int)
+
+    def test_the_wheel_installs_a_working_command(self):
+        subprocess.run([Path(__file__).parents[3] / "deploy/package/wheel.py", self.folder], check=True)
+        target = self.folder / "installed"
+        install = [sys.executable, "-m", "pip", "install", "--no-index", "--no-deps", "--no-compile", "--target", target]
+        subprocess.run([*install, *self.folder.glob("*.whl")], check=True, capture_output=True)
+        command = [target / "bin/cresset-verify", self.bundles[0], "--consortium", self.consortium]
+        self.assertIn(b"WITNESSED", subprocess.check_output(command, env={"PYTHONPATH": target}))
 
     def test_an_archive_counts_like_its_directory_and_a_damaged_one_gets_no_verdict(self):
         archive = self.folder / "at.tar"
