@@ -44,11 +44,16 @@ impl Webhook {
         format!("url = {:?}\nkey_file = {:?}\nnetworks = [\"127.0.0.1\"]\n", self.url, self.key_file)
     }
 
+    /// The time and body of the next call; `None` if none comes in time.
+    pub(crate) async fn next_call(&mut self) -> Option<(Instant, Value)> {
+        tokio::time::timeout(DEADLINE, self.calls.recv()).await.ok().flatten()
+    }
+
     /// Skips to the next call about an alert; returns its time and body.
     pub(crate) async fn next_about(&mut self, id: &str) -> Result<(Instant, Value)> {
         loop {
-            let call = tokio::time::timeout(DEADLINE, self.calls.recv()).await.ok().flatten();
-            let (at, body) = call.with_context(|| format!("no correctly signed webhook call about {id}"))?;
+            let (at, body) =
+                self.next_call().await.with_context(|| format!("no correctly signed webhook call about {id}"))?;
             if body["cresset"]["id"] == id {
                 return Ok((at, body));
             }

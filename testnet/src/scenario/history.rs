@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use crate::consortium::Consortium;
 use crate::founding::{self, GroupPlan, TestPkiAdmin};
@@ -13,6 +14,7 @@ use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
+use crate::webhook::Webhook;
 use crate::{audit, fixture, withdrawal};
 
 const AT: usize = 0;
@@ -42,6 +44,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
         network.stop_all()
     })?;
+    let runtime = Runtime::new()?;
+    let mut webhook = runtime.block_on(Webhook::start(directory))?;
+    let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
+    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))?;
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
     story.step("TLP:GREEN arrives without a command", || {
         receives(&mut consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
@@ -51,6 +57,14 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         story.say(&consortium.hub(AT).text(&["history"])?);
         consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
         receives(&mut consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
+    })?;
+    story.step("Portugal is notified of a new event, but was not of history", || {
+        let (uuid, file) = fixture::write_small(directory, "live")?;
+        consortium.hub(AT).publish(&file, &[])?;
+        let (_, first) = runtime.block_on(webhook.next_call()).context("no notification came")?;
+        let text = first.to_string();
+        ensure!(text.contains(&uuid) && !text.contains(&fixture::uuid_of("amber")), "the first notification is {text}");
+        Ok(())
     })?;
     story.step("A withdrawal reaches the new holders", || {
         let uuid = fixture::uuid_of("group-0");
