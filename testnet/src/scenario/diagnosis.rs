@@ -22,10 +22,10 @@ const QUEUED: &str = "queued for LU, which is not connected";
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?.for_all_programs();
     let mut shifted = programs.clone();
     shifted.clock = Some(clock.clone());
-    let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
