@@ -225,8 +225,9 @@ impl<'a> Consortium<'a> {
             let hub = this.network.hub(n);
             let [first, second, _] = &this.officers;
             this.work.operator(hub, &format!("{} -o hub.renewal", this.renew_command()))?;
-            this.work.pki_with(first, "continue", &hub.site.directory.join("hub.renewal"), "")?;
-            this.work.pass_packet(&[first, second, &this.issuing])?;
+            // Only the last signer has the newest roster.
+            this.work.pki_with(second, "continue", &hub.site.directory.join("hub.renewal"), "")?;
+            this.work.pass_packet(&[second, first, &this.issuing])?;
             let packet = this.work.hand_over(&this.issuing.packet(), &hub.site.directory)?;
             this.work.operator(hub, &format!("enrol finish {packet}"))?;
             this.wait_for_next_roster()
