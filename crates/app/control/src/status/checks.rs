@@ -72,7 +72,7 @@ pub fn path(peer: &PeerResponse) -> Option<String> {
 
 fn failed_dial(peer: &PeerResponse) -> Option<String> {
     let dial = peer.last_dial.as_ref()?;
-    Some(format!("{} ({}, last tried {})", dial.failure.as_ref()?, dial.address, time(dial.time)))
+    Some(format!("{}, last tried {}: {}", dial.address, time(dial.time), dial.failure.as_ref()?))
 }
 
 /// Compares the clocks. One is called wrong only if a majority of the hubs agree on another time.
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(verdicts(&[left, inbound]), [Verdict::Ok]);
         assert_eq!(
             absence(&away("LU")).unwrap(),
-            "LU hub.example is not connected: refused (hub.example:7443, last tried 2026-09-21T14:13:20Z)"
+            "LU hub.example is not connected: hub.example:7443, last tried 2026-09-21T14:13:20Z: refused"
         );
     }
 
