@@ -10,6 +10,8 @@ const DAY_S: u64 = 86_400;
 const REMINDER_DAYS: [u64; 7] = [180, 90, 60, 30, 14, 7, 1];
 /// How often a warning is repeated after the deadline.
 const OVERDUE_REMINDER_S: u64 = 7 * DAY_S;
+/// How long a hub uses each encryption key.
+const KEY_PERIOD_S: u64 = 31 * DAY_S;
 /// The least time that officers get to renew a roster.
 const ROSTER_NOTICE_S_MIN: u64 = 14 * DAY_S;
 
@@ -154,7 +156,8 @@ impl Deadline {
         let mut all = Vec::from_iter(hub.vet_again.map(|at| Self::new(DeadlineKind::Vetting, &hub.domain, at)));
         // A hub with a single key has not started monthly keys.
         if let [_, .., last] = hub.encryption_keys.as_slice() {
-            all.push(Self::new(DeadlineKind::EncryptionKeys, &hub.domain, last.active_from));
+            let end = UnixSeconds(last.active_from.0.saturating_add(KEY_PERIOD_S));
+            all.push(Self::new(DeadlineKind::EncryptionKeys, &hub.domain, end));
         }
         all
     }
