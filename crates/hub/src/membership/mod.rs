@@ -10,7 +10,7 @@ pub mod revocation;
 mod revocation_import;
 mod snapshot;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
@@ -49,8 +49,8 @@ pub struct Membership {
     state: Mutex<StoredMembership>,
     snapshot: watch::Sender<Arc<MembershipSnapshot>>,
     transport: watch::Sender<Arc<transport::Membership>>,
-    /// Hubs that had the same membership state as this one at some time since the start.
-    agreeing: Mutex<BTreeSet<HubId>>,
+    /// Hubs that had the same membership state as this one at some time since the start, with the roster version of that time.
+    agreeing: Mutex<BTreeMap<HubId, RosterVersion>>,
     /// The wire version of a valid roster that was rejected because this build does not support that version.
     unsupported: Mutex<Option<u16>>,
     importing: Mutex<()>,
@@ -101,14 +101,22 @@ impl Membership {
         PeerRosterState { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
     }
 
-    pub(crate) fn note_agreement(&self, hub: HubId) {
-        self.agreeing.lock().insert(hub);
+    pub(crate) fn note_agreement(&self, hub: HubId, version: RosterVersion) {
+        self.agreeing.lock().insert(hub, version);
+    }
+
+    /// Whether every other active hub has confirmed that it has the roster in force.
+    pub(crate) fn is_roster_known_everywhere(&self) -> bool {
+        let snapshot = self.snapshot();
+        let version = snapshot.roster.version();
+        let agreeing = self.agreeing.lock();
+        snapshot.active().iter().all(|hub| hub.id == self.me || agreeing.get(&hub.id) == Some(&version))
     }
 
     /// Whether a hub other than `hub` has confirmed the membership state since the start. Until then a revocation may
     /// have been missed.
     pub(crate) fn is_confirmed_beside(&self, hub: &HubId) -> bool {
-        self.agreeing.lock().iter().any(|agreeing| agreeing != hub)
+        self.agreeing.lock().keys().any(|agreeing| agreeing != hub)
     }
 
     /// The wire version that the consortium has moved to, if this build does not speak it.

@@ -383,7 +383,7 @@ fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
 fn what_is_known_is_confirmed_by_another_hub_than_the_one_it_is_about() {
     let scene = scene();
     let membership = scene.open(NOW);
-    membership.note_agreement(scene.other);
+    membership.note_agreement(scene.other, membership.snapshot().roster.version());
     assert!(!membership.is_confirmed_beside(&scene.other), "its own word does not count");
     assert!(membership.is_confirmed_beside(&scene.me));
 }

@@ -51,9 +51,10 @@ impl RosterPusher {
         loop {
             changes.mark_unchanged();
             let next = retry.saturating_mul(2).min(REPEAT_PERIOD);
+            let version = self.sync.membership.snapshot().roster.version();
             let (pause, next) = match self.tell().await {
                 Ok(true) => {
-                    self.sync.membership.note_agreement(self.hub);
+                    self.sync.membership.note_agreement(self.hub, version);
                     (REPEAT_PERIOD, RETRY_MIN)
                 }
                 Ok(false) => (retry, next),

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::{RosterDigest, UnixSeconds};
 use rustls::pki_types::CertificateDer;
 
@@ -15,6 +16,9 @@ use crate::lifecycle::LifecycleService;
 use crate::text::time;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
+const PEER_LOOK_PERIOD: Duration = Duration::from_millis(500);
+/// How long a new key waits for peers. Hubs that are away get the roster from other peers or from the issuing service.
+const PEER_WAIT: Duration = Duration::from_secs(15);
 
 /// Watches the certificate files, the roster and the clock.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
@@ -23,21 +27,24 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         changes.borrow_and_update();
         tokio::task::block_in_place(|| shown.follow(&lifecycle));
+        let period = if shown.waiting_since.is_some() { PEER_LOOK_PERIOD } else { LOOK_PERIOD };
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = lifecycle.renewal.new_certificate.notified() => {}
-            () = tokio::time::sleep(LOOK_PERIOD) => {}
+            () = tokio::time::sleep(period) => {}
         }
     }
 }
 
 #[derive(Default)]
 struct PresentedCertificate {
-    /// The certificate, roster and key-change count that were last loaded. Failures are retried, since the HSM token may recover.
-    seen: Option<(Vec<u8>, RosterDigest, u64)>,
+    /// The roster and key-change count that were last loaded. Failures are retried, since the HSM token may recover.
+    seen: Option<(RosterDigest, u64)>,
     /// The last error, so that it is logged once.
     fault: Option<String>,
-    leaf: Vec<u8>,
+    chain: Vec<CertificateDer<'static>>,
+    /// Since when a stored chain waits for peers to get the roster.
+    waiting_since: Option<Instant>,
 }
 
 impl PresentedCertificate {
@@ -51,23 +58,36 @@ impl PresentedCertificate {
 
     fn take_up(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
-        let Some(leaf) = certificates.chain.first().cloned() else { return Ok(()) };
+        let stored: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
+        let chain = if self.waits_for_peers(lifecycle, &stored) { self.chain.clone() } else { stored };
         let roster = lifecycle.membership.snapshot().roster.digest();
-        let seen = Some((leaf.clone(), roster, lifecycle.renewal.key_changes.load(Ordering::Relaxed)));
-        if self.seen == seen {
+        let seen = Some((roster, lifecycle.renewal.key_changes.load(Ordering::Relaxed)));
+        if self.seen == seen && self.chain == chain {
             return Ok(());
         }
-        let chain: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
         judge(lifecycle, &chain)?;
-        lifecycle.network.present(&identity(lifecycle.me, &lifecycle.keys, chain)?)?;
+        lifecycle.network.present(&identity(lifecycle.me, &lifecycle.keys, chain.clone())?)?;
         self.seen = seen;
-        if self.leaf != leaf {
-            let until = CertificateValidity::read(&leaf).map_or(0, |life| life.until.0);
+        if self.chain != chain {
+            let until = chain.first().and_then(|leaf| CertificateValidity::read(leaf)).map_or(0, |life| life.until.0);
             lifecycle.renewal.shown_until.store(until, Ordering::Relaxed);
             tracing::info!(until = time(until), "the certificate is in use");
-            self.leaf = leaf;
+            self.chain = chain;
         }
         Ok(())
+    }
+
+    /// Whether to keep presenting the current chain. Peers refuse a new key or root until they have the roster that lists it, and this
+    /// hub may be the only one that can give them that roster.
+    fn waits_for_peers(&mut self, lifecycle: &LifecycleService, next: &[CertificateDer<'static>]) -> bool {
+        let key = |chain: &[CertificateDer<'static>]| spki_digest(chain.first()?).ok();
+        let needs_roster = key(next) != key(&self.chain) || next.get(1) != self.chain.get(1);
+        if !needs_roster || lifecycle.membership.is_roster_known_everywhere() || judge(lifecycle, &self.chain).is_err()
+        {
+            self.waiting_since = None;
+            return false;
+        }
+        self.waiting_since.get_or_insert_with(Instant::now).elapsed() < PEER_WAIT
     }
 }
 

@@ -32,6 +32,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Short even after months of failures, because the hub may be cut off until the service returns.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const PROBE_SECONDS: u64 = 86_400;
+/// The period while a peer is not connected: it may use a key from a roster that this hub has missed.
+const PEER_MISSING_PROBE_SECONDS: u64 = 300;
 
 /// The settings that decide where and how the hub calls the issuing service.
 #[derive(Clone)]
@@ -68,7 +70,9 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings
     loop {
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
-        if last_success.is_none_or(|at| now.0.abs_diff(at.0) >= PROBE_SECONDS) {
+        let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active().len();
+        let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
+        if last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period) {
             last_success = probe(&lifecycle, &settings).await.then_some(now);
         }
         if last_success.is_some() {
