@@ -37,7 +37,7 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         "cresset-pki roster next --remove EE",
         "cresset-pki roster next --group energy=AT,LU",
         "cresset-pki roster sign exchange/officer-1.body",
-        "cresset-pki roster assemble exchange/officer-1.body --signature exchange/*.signature",
+        "cresset-pki roster assemble exchange/officer-1.body --signature exchange/officer-1.*.signature",
         "cresset-pki roster show exchange/roster.cbor",
         "cresset-pki roster verify exchange/roster.cbor --consortium consortium.id",
         "cresset-pki roster diff exchange/roster.cbor --from 1 --to 3",

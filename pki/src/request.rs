@@ -33,7 +33,7 @@ pub(crate) struct ApproveArguments {
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// Note for the record.
+    /// Note for the record. If you are connected to a hub, every hub can read it.
     #[arg(long)]
     reason: Option<String>,
     /// When the hub is to be vetted again (YYYY-MM-DD) [default: in one year].
@@ -56,7 +56,7 @@ pub(crate) struct RejectArguments {
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// Reason for the rejection.
+    /// Reason for the rejection. If you are connected to a hub, `continue` posts it, and every hub can read it.
     #[arg(long)]
     reason: String,
     /// Where to write the rejection [default: beside the request].

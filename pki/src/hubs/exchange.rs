@@ -66,6 +66,7 @@ pub(super) fn with_hub(
     let failure = |cause: String| PkiError::Hub { address: address.to_owned(), cause };
     let own = chain.as_ref().map(|chain| selection::carried(own, chain)).unwrap_or_default();
     let mut refusals = BTreeSet::new();
+    let mut is_isolated = true;
     // What the hub has or was already sent, so that nothing that it refuses is sent twice.
     let mut at_hub = ProposalMessage::default();
     let mut request = ProposalMessage::default();
@@ -75,6 +76,8 @@ pub(super) fn with_hub(
         let is_roster_new = extend(&mut chain, consortium, &response.rosters)
             .map_err(|error| failure(format!("its roster is refused: {error}")))?;
         let report = response.report.unwrap_or_default();
+        // A roster with new keys for the hub restarts its sessions, so one report of isolation proves nothing.
+        is_isolated &= report.is_isolated;
         refusals.extend(report.refusals.iter().take(REFUSALS_SHOWN_MAX).cloned());
         at_hub.known_parts.extend(response.known_parts);
         at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
@@ -86,7 +89,7 @@ pub(super) fn with_hub(
             // Each response repeats the open parts, so the last one has them all.
             let parts: Packet = response.parts.into_iter().take(PACKET_PARTS_MAX).collect();
             let packet = selection::received(&parts, &chain.ok_or_else(|| failure("it sent no roster".to_owned()))?);
-            return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), ..report }));
+            return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), is_isolated }));
         }
     }
     Err(failure(format!("it has not finished after {MESSAGES_MAX} messages")))

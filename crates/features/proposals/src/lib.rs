@@ -1,4 +1,4 @@
-//! Carries requests, approvals and roster proposals between officers (`protocol-spec/22-proposals.md`).
+//! Carries requests, approvals and roster proposals between officers (`protocol-spec/23-proposals.md`).
 //!
 //! The hub only verifies, stores and forwards what others have signed, and imports a roster once a quorum has signed it.
 //!

@@ -1,5 +1,7 @@
 //! What waits for whom, as the command and the console show it.
 
+use cresset_cli::deadlines::DeadlineKind;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::ENROLMENT_SECONDS_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::ApprovalVerdict;
@@ -9,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::parts::OpenParts;
 use crate::verify::RequestSummary;
 
+const DAY_SECONDS: u64 = 86_400;
 const ISOLATED: &str = "this hub is connected to no other, so only officers who use this hub see what waits here";
 const RIVALS: &str =
     "there are rival proposals, and each officer can sign only one: the officers must agree on it first";
@@ -23,7 +26,7 @@ pub(crate) struct ProposalOverview {
     pub(crate) warnings: Vec<String>,
 }
 
-/// A request or a proposal.
+/// A request, a proposal, or the roster's renewal.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WaitingItem {
     pub(crate) what: String,
@@ -47,6 +50,7 @@ impl ProposalOverview {
         roster: &VerifiedRoster,
         import_error: Option<&str>,
         is_isolated: bool,
+        now: UnixSeconds,
     ) -> Self {
         let certificates = roster.active_hubs().map(|hub| CertificateExpiry {
             hub: format!("{} {}", hub.country, hub.domain),
@@ -58,14 +62,14 @@ impl ProposalOverview {
         Self {
             roster_version: roster.version().0,
             roster_expires: roster.body().expires.0,
-            waiting: waiting(parts, roster),
+            waiting: waiting(parts, roster, now),
             certificates,
             warnings: warnings.into_iter().flatten().map(str::to_owned).collect(),
         }
     }
 }
 
-fn waiting(parts: &OpenParts, roster: &VerifiedRoster) -> Vec<WaitingItem> {
+fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
     let quorum = roster.body().quorum as usize;
     let except = |roles: &[String]| -> Vec<String> {
         let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
@@ -98,6 +102,18 @@ fn waiting(parts: &OpenParts, roster: &VerifiedRoster) -> Vec<WaitingItem> {
     }
     for slot in parts.renewals.values() {
         items.push(request_item("New keys", &slot.value, "needs a signed roster".to_owned(), free_to_sign.clone()));
+    }
+    // Any other change renews the roster too.
+    let expires = roster.body().expires;
+    let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.notice_days() * DAY_SECONDS;
+    if is_due && items.iter().all(|item| item.who.is_empty()) && parts.proposals.is_empty() {
+        items.push(WaitingItem {
+            what: format!("Renewal of roster version {}", roster.version()),
+            digest: roster.digest().to_string(),
+            state: if expires <= now { "overdue: the roster has expired" } else { "due" }.to_owned(),
+            who: free_to_sign,
+            expires: Some(expires.0),
+        });
     }
     items
 }

@@ -83,7 +83,13 @@ impl ProposalService {
     pub(crate) fn overview(&self) -> Result<ProposalOverview, ServiceError> {
         let state = self.current()?;
         let snapshot = self.log.membership.snapshot();
-        Ok(ProposalOverview::new(&state.parts, &snapshot.roster, state.import_error.as_deref(), self.is_isolated()))
+        Ok(ProposalOverview::new(
+            &state.parts,
+            &snapshot.roster,
+            state.import_error.as_deref(),
+            self.is_isolated(),
+            self.log.now(),
+        ))
     }
 
     /// Merges a peer's parts, and returns those that it lacks.

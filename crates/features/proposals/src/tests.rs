@@ -136,6 +136,7 @@ impl Bench {
 async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     let mut bench = Bench::start().await;
     bench.gateway.hub.pass(500 * DAY);
+    assert_eq!(bench.service.overview().unwrap().waiting[0].state, "overdue: the roster has expired");
     let body = bench.draft();
     for _ in 0..2 {
         assert_eq!(bench.post(bench.signed("officer-1", &body)), [""; 0]);

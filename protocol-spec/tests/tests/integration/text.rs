@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 19] = [
+const CHAPTERS: [(&str, &[&str]); 20] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -25,6 +25,7 @@ const CHAPTERS: [(&str, &[&str]); 19] = [
     ("18-transfers.md", &["transfer.cddl"]),
     ("19-matching.md", &[]),
     ("20-attachments.md", &["attachment.cddl"]),
+    ("23-proposals.md", &["proposals.cddl"]),
     ("README.md", &[]),
 ];
 

@@ -205,7 +205,7 @@ impl<'a> Consortium<'a> {
             }
             this.network.wait(AUSTRIA, "the requests to reach the officers' hub", DEADLINE, |hub| {
                 let proposals: Value = hub.ask(&["proposals"])?;
-                Ok(proposals["waiting"].as_array().filter(|waiting| waiting.len() >= hubs.len()).map(|_| ()))
+                Ok((proposals["waiting"].to_string().matches("New keys of").count() >= hubs.len()).then_some(()))
             })?;
             this.sign()
         })?;
