@@ -36,6 +36,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut network = Network::start(&programs, &founders, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     story.step("Austria publishes", || publish_all(network.hub(AT), directory))?;
+    let backup = directory.join("backup");
+    network.hub(AT).backup(&backup)?;
     story.step("The officers admit both hubs, with history", || {
         let office = TestPkiAdmin { programs: &programs, topology: &topology };
         let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
@@ -54,7 +56,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         receives(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
     })?;
     story.step("The group's TLP:AMBER arrives after one approval", || {
-        story.say(&consortium.hub(AT).text(&["history"])?);
+        consortium.hub(AT).text(&["history"])?.lines().for_each(|line| story.say(line));
         consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
         receives(&mut consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
     })?;
@@ -81,7 +83,30 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         ensure!(counts == [GROUP_EVENTS + 1, 1, GROUP_EVENTS + 1], "the auditor lists {rows:?}");
         Ok(())
     })?;
+    story.step("After a restore, a stricter version still withdraws the history", || {
+        restore_and_restrict(&mut consortium, &backup, directory)
+    })?;
     consortium.network.stop_all()
+}
+
+/// The backup has neither the approval nor the record that Portugal got the TLP:AMBER event.
+fn restore_and_restrict(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
+    let origin = consortium.hub(AT);
+    consortium.network.stop(AT)?;
+    std::fs::remove_dir_all(origin.site.directory.join("data/db"))?;
+    origin.restore(backup)?;
+    consortium.network.restart(AT)?;
+    consortium.network.wait(AT, "the end of its history", DEADLINE, |hub| {
+        let progress: Value = hub.ask(&["history"])?;
+        Ok((progress["running"].as_bool() == Some(false)).then_some(()))
+    })?;
+    let (uuid, mut event) = fixture::small("amber");
+    event["Event"]["timestamp"] = json!("1790000100");
+    event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
+    let file = directory.join("stricter.json");
+    std::fs::write(&file, event.to_string())?;
+    origin.publish(&file, &["--to=FI"])?;
+    consortium.drops_at(PT, &uuid)
 }
 
 /// The name, label and publish options of each event that not both new hubs may get.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use cresset_policy::history::first_released;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
@@ -27,6 +28,15 @@ pub(crate) fn releases(store: &Store, copy: &ObjectRecord) -> Result<Vec<ObjectR
         releases.push(ObjectRecord { object: ObjectRef { log, index, ..copy.object }, header: None, ..copy.clone() });
     }
     Ok(releases)
+}
+
+/// Whether a local copy is a history view that a restored hub fetched back from a peer, without the record of its release.
+pub(crate) fn is_recovered_view(store: &Store, copy: &ObjectRecord) -> Result<bool, StoreError> {
+    if copy.header.is_none() {
+        return Ok(false);
+    }
+    let opening = store.logs.opening(&copy.object.log, copy.object.index)?;
+    Ok(opening.is_some_and(|opening| first_released(&opening.share).is_some()))
 }
 
 /// The history that one origin has sent to this hub.

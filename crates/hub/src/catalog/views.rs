@@ -77,13 +77,15 @@ impl Catalog {
     fn views_of_release(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let log = record.object.log;
         let at = record.object.index;
+        // History has no direct views that could be missing.
+        let is_release_lost = record.header.is_some() && !history::is_recovered_view(&self.store, record)?;
         let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
             version: record.object.version,
             is_direct: leaf.kind != LeafKind::Publish,
             hubs: hubs.into_iter().collect(),
             envelope: (index != at || record.header.is_some()).then_some(HeaderDigest(leaf.binding.0)),
-            is_release_lost: record.header.is_some(),
+            is_release_lost,
         };
         let release = self.store.logs.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let count = release.map_or(0, |release| u64::from(release.views));

@@ -11,9 +11,9 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use crate::catalog::Catalog;
 use crate::catalog::ownership::{release_tables, was_kept_at_home};
 use crate::catalog::views::in_planned_order;
+use crate::catalog::{Catalog, history};
 
 /// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `units` loads
 /// the new version's units in plan order.
@@ -25,11 +25,18 @@ pub(crate) fn hubs(
 ) -> Result<BTreeSet<HubId>, StoreError> {
     let previous = earlier.last().map(|record| record.object.version);
     let mut hubs = BTreeSet::new();
+    let mut unrecorded = BTreeSet::new();
     for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
+        if history::is_recovered_view(&catalog.store, old)? {
+            unrecorded.extend(catalog.views_of(old)?.into_iter().flat_map(|view| view.hubs));
+        }
         for before in release_tables(catalog, old)? {
             hubs.extend(of_release(catalog, old, &before, now, &units)?);
         }
     }
+    // Which units these hubs got is unknown, so they count if any other hub does, or if they get nothing now.
+    unrecorded.retain(|hub| !hubs.is_empty() || !classes_by_hub(now).contains_key(hub));
+    hubs.append(&mut unrecorded);
     Ok(hubs)
 }
 
