@@ -8,13 +8,25 @@ use cresset_token::csr::certificate_request;
 use super::Workdir;
 use super::outcome::Outcome;
 use super::state::ConsortiumState;
-use crate::authority::ISSUING_KEY;
+use crate::authority::{AuthorityKey, ISSUING_KEY};
 use crate::ceremony::ISSUING;
-use crate::certificate::{not_after, parse, requested_key};
+use crate::certificate::{not_after, parse, public_key, requested_key};
 use crate::error::{PkiError, Result};
 use crate::issuing::IssuingAuthority;
 use crate::keyholder::Keyholder;
 use crate::{clock, consent, crl, files, issue, issuing_renewal};
+
+/// Checks that a new consortium has certified this holder's key. The officers compare only their own keys.
+pub(super) fn confirm_founding(holder: &Keyholder, state: &ConsortiumState) -> Result<Option<String>> {
+    let roster = state.roster();
+    let Some(certificate) = state.certificates.issuing.as_ref().filter(|_| roster.version().0 == 0) else {
+        return Ok(None);
+    };
+    if *AuthorityKey::open(holder.store()?, ISSUING_KEY)?.public() != public_key(certificate)? {
+        return Err(PkiError::WrongAuthority("issuing CA"));
+    }
+    Ok(Some(format!("`{}` is founded, and its root has certified your key.", roster.body().name)))
+}
 
 /// Issues every certificate that is due, and asks the root for the issuing CA's own when that is due.
 pub(super) fn issue_due(

@@ -22,6 +22,8 @@ pub(super) struct OfficerSteps<'a> {
     pub(super) holder: &'a Keyholder,
     pub(super) state: &'a mut ConsortiumState,
     pub(super) done: &'a mut Vec<String>,
+    /// What was wrong with the input.
+    pub(super) warnings: &'a [String],
 }
 
 impl OfficerSteps<'_> {
@@ -100,7 +102,7 @@ impl OfficerSteps<'_> {
             self.state.pending.proposals.push(own);
         }
         // An ignored file may be a rejection, so show the warnings before signing.
-        self.state.pending.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         self.state.pending.proposals.iter().try_for_each(|proposal| self.present(proposal))?;
         if is_own {
             eprintln!(

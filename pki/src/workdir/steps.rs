@@ -43,8 +43,20 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let inbox = Inbox::read(&workdir, &arguments.files)?;
     let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = Outcome::default();
+    if workdir.role == ISSUING
+        && arguments.consortium.is_some()
+        && let Some(state) = &input.state
+    {
+        outcome.done.extend(authority_steps::confirm_founding(&holder, state)?);
+    }
     if let Some(mut state) = accept(&workdir, &holder, input, &mut outcome)? {
-        let officer = OfficerSteps { workdir: &workdir, holder: &holder, state: &mut state, done: &mut outcome.done };
+        let officer = OfficerSteps {
+            workdir: &workdir,
+            holder: &holder,
+            state: &mut state,
+            done: &mut outcome.done,
+            warnings: &outcome.warnings,
+        };
         officer.run(&evidence, arguments.history_days)?;
         let mut state = assemble(&workdir, state, &mut outcome)?;
         match workdir.role.as_str() {

@@ -166,8 +166,11 @@ fn rival_proposals_and_their_policy_are_shown_before_the_first_question() {
         machines.run(officer, "continue");
     }
     let both = "continue ../officer-1/exchange/officer-1.packet ../officer-3/exchange/officer-3.packet";
+    fs::write(machines.consortium.path("officer-2/exchange/cut.packet"), &machines.last_packet().to_bytes()[..99])
+        .unwrap();
     let (_, shown) = machines.consortium.run_as("officer-2", both, "no\nyes\n", 0);
     let (before_question, _) = shown.split_once("[y/N]").unwrap();
+    says(before_question, "ignored exchange/cut.packet");
     for expected in ["signed by officer-1", "signed by officer-3", "The agreed rules.", "there are 2 proposals"] {
         says(before_question, expected);
     }

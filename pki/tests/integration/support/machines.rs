@@ -50,7 +50,8 @@ impl Machines {
         fs::create_dir(this.consortium.path("public")).unwrap();
         fs::copy(this.consortium.path("officer-1/consortium.id"), this.consortium.path("public/consortium.id"))
             .unwrap();
-        this.pass("issuing", "continue --consortium ../public/consortium.id");
+        let shown = this.pass("issuing", "continue --consortium ../public/consortium.id");
+        assert!(shown.contains("has certified your key"), "{shown}");
         this
     }
 
