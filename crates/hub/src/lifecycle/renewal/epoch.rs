@@ -1,7 +1,7 @@
 //! KEY_EPOCH leaves, which record when a listed key came into use.
 
 use cresset_protocol::domain;
-use cresset_protocol::ids::{Binding, KeyPeriod};
+use cresset_protocol::ids::{Binding, KeyPeriod, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{KeyEpochShare, PublicShare};
 use cresset_protocol::signing::LogKeys;
@@ -30,10 +30,10 @@ pub(super) fn record(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot
     let foreign = lifecycle.renewal.foreign();
     let in_use = (0u64..).zip(&log.keys).find(|(_, period)| period.covers(now));
     if let Some((number, period)) = in_use.filter(|_| !foreign.contains(&listing::LOG)) {
-        note(lifecycle, snapshot, LOG_KEYS, number, Some(period.keys.clone()), None)?;
+        note(lifecycle, snapshot, now, LOG_KEYS, number, Some(period.keys.clone()), None)?;
     }
     if let Some(key) = hub.encryption_key_at(now).filter(|_| !foreign.contains(&listing::ENCRYPTION_KEY)) {
-        note(lifecycle, snapshot, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
+        note(lifecycle, snapshot, now, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
     }
     Ok(())
 }
@@ -41,6 +41,7 @@ pub(super) fn record(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot
 fn note(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
+    at: UnixSeconds,
     name: &str,
     number: u64,
     log_keys: Option<LogKeys>,
@@ -58,7 +59,10 @@ fn note(
         log_keys,
         encryption_period,
     });
-    let leaf = lifecycle.log.maker(false).public(&share, Binding([0; 32]))?;
+    // Auditors compare the key with the leaf's time, and the next period may have begun since the key was chosen.
+    let mut maker = lifecycle.log.maker(false);
+    maker.time = at;
+    let leaf = maker.public(&share, Binding([0; 32]))?;
     // The idempotency key prevents a duplicate leaf after a crash between leaf and mark.
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
