@@ -324,6 +324,8 @@ impl<'a> Consortium<'a> {
         let site = hub.site;
         token::write_configuration(&token::configuration_file(&site.directory), &[site.directory.as_path()])?;
         site.write_config(&self.programs.softtoken)?;
+        // Hubs that start without peers would otherwise wait ten seconds for them.
+        site.append_config("[withdrawal]\nstart_wait = \"0s\"")?;
         fs::copy(pin_file(&site.directory), site.directory.join("so.pin"))?;
         let country = &site.country;
         let act = format!("{country}.act");

@@ -4,6 +4,7 @@ pub(crate) mod adoption;
 mod consortium;
 mod people;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -58,7 +59,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         years.share()
     })?;
     story.step("Nothing is lost", || {
-        years.wait_for_events(0)?;
+        years.wait_for_events()?;
         story.say(&format!("On day {}, every hub has its share of all {} events.", years.day, years.events.len()));
         Ok(())
     })?;
@@ -103,7 +104,7 @@ impl Timeline<'_> {
         self.share()?;
         self.pass_quarters(1)?;
         self.consortium.join(FRANCE)?;
-        self.wait_for_events(0)?;
+        self.wait_for_events()?;
         self.finish_year(3)
     }
 
@@ -130,7 +131,7 @@ impl Timeline<'_> {
         }
         self.consortium.expect_certificates(&[ESTONIA], |consortium| consortium.network.restart(ESTONIA))?;
         self.consortium.network.wait_until_connected()?;
-        self.wait_for_events(0)?;
+        self.wait_for_events()?;
         self.consortium.finish_task("Return after 183 days", 0, 0)?;
         self.finish_year(2)
     }
@@ -184,7 +185,6 @@ impl Timeline<'_> {
 
     /// Every running hub publishes an event, and receives those of the others.
     fn share(&mut self) -> Result<()> {
-        let first = self.events.len();
         self.consortium.network.wait_until_connected()?;
         for n in self.consortium.network.running() {
             let hub = self.consortium.network.hub(n);
@@ -192,18 +192,19 @@ impl Timeline<'_> {
             hub.publish(&file, &[])?;
             self.events.push(PublishedEvent { uuid, is_for_france: true });
         }
-        self.wait_for_events(first)
+        self.wait_for_events()
     }
 
-    fn wait_for_events(&mut self, first: usize) -> Result<()> {
+    /// Waits until each running hub serves exactly the events that are meant for it.
+    fn wait_for_events(&mut self) -> Result<()> {
         for n in self.consortium.network.running() {
-            for event in &self.events[first..] {
-                let is_expected = n != FRANCE || event.is_for_france;
-                let what = format!("event {} to be {}", event.uuid, if is_expected { "held" } else { "absent" });
-                self.consortium.network.wait(n, &what, DEADLINE, |hub| {
-                    Ok((hub.show(&event.uuid)?.is_some() == is_expected).then_some(()))
-                })?;
-            }
+            let events = self.events.iter().filter(|event| n != FRANCE || event.is_for_france);
+            let expected: BTreeSet<String> = events.map(|event| event.uuid.clone()).collect();
+            self.consortium.network.wait(n, "the events", DEADLINE, |hub| {
+                let held: BTreeSet<String> = hub.list()?.into_iter().map(|object| object.uuid).collect();
+                ensure!(held == expected, "missing: {:?}; unexpected: {:?}", &expected - &held, &held - &expected);
+                Ok(Some(()))
+            })?;
         }
         Ok(())
     }
