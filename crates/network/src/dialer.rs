@@ -59,11 +59,12 @@ impl Dialer {
         }
     }
 
-    /// Dials every hub again soon, because a new path has appeared.
+    /// Dials every hub again soon, because a new path has appeared. A carrier can cause this at will, so it never delays a dial.
     pub(crate) fn reset_backoff(&mut self, now: Instant) {
         for (hub, target) in &mut self.targets {
-            target.failures = 0;
-            target.not_before = if self.me < *hub { now } else { now + HEAD_START };
+            // The parity selects the TLS key of a hub that has two.
+            target.failures %= 2;
+            target.not_before = target.not_before.min(if self.me < *hub { now } else { now + HEAD_START });
         }
     }
 
@@ -121,6 +122,20 @@ mod tests {
         let longest_pause = (0..64).map(|failures| backoff(&HubId([2; 16]), failures)).max().unwrap();
         assert!(IDLE_TIMEOUT + BACKOFF_MIN + HEAD_START < Duration::from_secs(30));
         assert!(CONNECT_TIMEOUT + longest_pause < Duration::from_secs(30));
+    }
+
+    #[test]
+    fn a_flapping_carrier_neither_delays_a_dial_nor_repeats_its_key() {
+        let other = HubId([1; 16]);
+        let start = Instant::now();
+        let mut dialer = Dialer::new(HubId([2; 16]));
+        dialer.set_targets([other].into_iter(), start);
+        for _ in 0..7 {
+            dialer.failed(&other, start);
+        }
+        dialer.reset_backoff(start);
+        dialer.reset_backoff(start + HEAD_START / 2);
+        assert_eq!(dialer.due(start + HEAD_START, |_| false), [(other, 1)]);
     }
 
     #[test]
