@@ -15,8 +15,9 @@ use crate::newest;
 
 /// How long the officers have to propose a handover.
 const HANDOVER_DAYS: u64 = 30;
-/// What the holder of the old root confirms before signing.
-pub(crate) const QUESTION: &str = "Has the holder of the new root read this key to you, and do you hand over to it?";
+/// What the holder of the old root confirms before signing. A thief of the old key can substitute another issuing CA.
+pub(crate) const QUESTION: &str =
+    "Have the holders of the new root and the issuing CA each read you their key, and do you hand over?";
 
 /// The root key on the holder's token, if it has one.
 pub(crate) fn held_key(holder: &Keyholder) -> Result<Option<P384PublicKey>> {

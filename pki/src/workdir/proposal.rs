@@ -74,10 +74,11 @@ pub(super) fn draft(
             })?;
         }
     }
-    let root = state.new_root.handover.clone().filter(|handover| {
+    let confirmed = state.new_root.handovers.iter().find(|handover| {
         eprintln!("The root hands over to a new root\n{}", root::review::describe(&handover.terms.new).join("\n"));
         consent::agrees("Did the holder of the new root read you this key?")
     });
+    let root = confirmed.cloned();
     if root.is_some() {
         try_change("new root", &|_| Ok(()))?;
     }

@@ -17,15 +17,15 @@ use crate::root::review::{check_offer, is_retired, key_of, parse_handover, parse
 
 /// How long packets carry an offer that the old root has not answered.
 const OFFER_DAYS: u64 = 30;
-/// Maximum number of competing offers. Normally there is one.
+/// Maximum number of competing offers, and of competing handovers. Normally there is one.
 const OFFERS_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct RootReplacement {
     /// New roots that wait for the old root.
     pub(super) offers: Vec<CaCertificates>,
-    /// The old root's latest handover, which waits for the officers.
-    pub(super) handover: Option<RootHandover>,
+    /// Handovers that wait for the officers. None outranks another, because a thief of the old key can sign one too.
+    pub(super) handovers: Vec<RootHandover>,
 }
 
 impl RootReplacement {
@@ -38,7 +38,10 @@ impl RootReplacement {
     ) -> Self {
         let mut found = Self::default();
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
-            for (source, bytes) in inbox.parts(kind) {
+            // Named files come first, so that parts saved from earlier packets cannot use up the limit.
+            let mut parts: Vec<_> = inbox.parts(kind).collect();
+            parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
+            for (source, bytes) in parts {
                 if let Err(error) = found.add(bytes, chain, known)
                     && source.origin == Origin::Argument
                 {
@@ -55,14 +58,14 @@ impl RootReplacement {
 
     pub(super) fn add_to(&self, packet: &mut Packet) {
         self.offers.iter().for_each(|offer| packet.insert(PartKind::ROOT_OFFER, codec::encode(offer)));
-        if let Some(handover) = &self.handover {
+        for handover in &self.handovers {
             packet.insert(PartKind::ROOT_HANDOVER, codec::encode(handover));
         }
     }
 
     /// Every new root, whether or not the old root has agreed to it.
     pub(super) fn candidates(&self) -> impl Iterator<Item = &CaCertificates> {
-        self.offers.iter().chain(self.handover.as_ref().map(|handover| &handover.terms.new))
+        self.offers.iter().chain(self.handovers.iter().map(|handover| &handover.terms.new))
     }
 
     fn add(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
@@ -77,8 +80,15 @@ impl RootReplacement {
         check_offer(chain, &known.authorities()?, &new)?;
         if let Some(handover) = handover {
             handover.verify(&roster.consortium(), roster.body(), clock::now(), &Verifier).map_err(RosterError::from)?;
-            self.handover =
-                [Some(handover), self.handover.take()].into_iter().flatten().max_by_key(|one| one.terms.expires);
+            // A handover that no proposal can use must not hide the offer from the old root.
+            check_offer(chain, &handover.terms.old, &new)?;
+            if self.handovers.iter().any(|other| other.terms == handover.terms) {
+                return Ok(());
+            }
+            if self.handovers.len() == OFFERS_MAX {
+                return Err(PkiError::TooMany { what: "handovers to a new root", max: OFFERS_MAX });
+            }
+            self.handovers.push(handover);
         } else if !self.candidates().any(|other| *other == new) {
             let created = parse(&new.root)?.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
             if created.saturating_add(OFFER_DAYS * DAY) < clock::now().0 {

@@ -22,7 +22,8 @@ pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &m
         Some(new) => new,
         None => {
             let new = handover::offer(holder, &state.chain, &old)?;
-            state.new_root.offers.push(new.clone());
+            // Rival offers in the same packet could push this one over the reader's limit.
+            state.new_root.offers = vec![new.clone()];
             new
         }
     };
@@ -52,7 +53,7 @@ pub(super) fn hand_over(holder: &Keyholder, state: &mut ConsortiumState, outcome
     };
     let Some(at) = state.new_root.offers.iter().position(is_confirmed) else { return Ok(()) };
     let new = state.new_root.offers.remove(at);
-    state.new_root.handover = Some(handover::sign(holder, &state.chain, old, new)?);
+    state.new_root.handovers = vec![handover::sign(holder, &state.chain, old, new)?];
     outcome.done.push("Signed the handover. Keep your token: the officers have yet to decide.".to_owned());
     Ok(())
 }

@@ -64,7 +64,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
             ROOT => {
                 root_steps::hand_over(&holder, &mut state, &mut outcome)?;
                 // A handover renews the issuing CA's certificate too.
-                if state.new_root.handover.is_none() {
+                if state.new_root.handovers.is_empty() {
                     authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?;
                 }
             }

@@ -138,7 +138,7 @@ impl TaskOverview {
         for role in &successors {
             self.wait(format!("{role}: offers new keys"), others(&roster, &BTreeSet::from([*role])), propose);
         }
-        if state.new_root.handover.is_some() {
+        if !state.new_root.handovers.is_empty() {
             self.wait("the root hands over to a new root".to_owned(), officers.clone(), propose);
         }
         let mut tasks = self.waiting.iter().filter(|task| task.command.is_some());

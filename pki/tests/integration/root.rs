@@ -111,3 +111,39 @@ fn packets_replace_the_root_twice_and_hubs_join_afterwards() {
         assert_ne!(fs::read(&root_file).unwrap(), before);
     }
 }
+
+/// Makes an offer in the directory `holder`, and returns the path of its packet.
+fn offer_root(machines: &mut Machines, holder: &str) -> String {
+    let init = "init ../issuing/exchange/issuing.packet --role root --key-files --consortium ../public/consortium.id";
+    machines.run(holder, init);
+    machines.last_file.clone()
+}
+
+#[test]
+fn a_later_handover_does_not_hide_an_earlier_one_from_the_officers() {
+    let mut machines = Machines::founded();
+    for holder in ["successor", "rival"] {
+        let offer = offer_root(&mut machines, holder);
+        let shown = machines.run("root", &format!("continue {offer} --consortium ../public/consortium.id"));
+        assert!(shown.contains("and the issuing CA each read you their key"), "{shown}");
+        let copy = machines.consortium.path(&format!("{holder}.packet"));
+        fs::copy(machines.consortium.path("root/exchange/root.packet"), copy).unwrap();
+    }
+    let (_, shown) = machines.consortium.run_as("officer-1", "continue ../successor.packet ../rival.packet", "", 0);
+    assert_eq!(shown.matches("Did the holder of the new root read you this key?").count(), 2, "{shown}");
+}
+
+#[test]
+fn saved_offers_do_not_crowd_out_the_one_that_the_old_root_is_given() {
+    let mut machines = Machines::founded();
+    let rivals: Vec<String> = (0..8).map(|n| offer_root(&mut machines, &format!("rival-{n}"))).collect();
+    let decline = format!("continue {} --consortium ../public/consortium.id", rivals.join(" "));
+    machines.consortium.run_as("root", &decline, "", 0);
+
+    let file = offer_root(&mut machines, "successor");
+    let offer = machines.last_packet().of_kind(PartKind::ROOT_OFFER).next().unwrap().to_vec();
+    machines.run("root", &format!("continue {file}"));
+    let packet = machines.last_packet();
+    let handover = packet.of_kind(PartKind::ROOT_HANDOVER).next().unwrap();
+    assert!(handover.windows(offer.len()).any(|bytes| bytes == offer.as_slice()));
+}
