@@ -37,7 +37,8 @@ def _is_granted(log: Replica, roster: RosterBody, record: HistoryRecord, hub: Re
     if (group := record.scope.group) is None:
         return any(grant.hub == hub.id and grant.since <= record.first_released for grant in _grants(roster))
     earlier = (known.body for known in log.chain.in_force if known.body.version <= roster.version)
-    return group in hub.groups and any(group in _granted_groups(body) for body in earlier)
+    # The release's own roster counts even if a conflicting one appeared later, which the hub could not know.
+    return group in hub.groups and any(group in _granted_groups(body) for body in (roster, *earlier))
 
 
 def _grants(roster: RosterBody) -> list[HistoryGrant]:

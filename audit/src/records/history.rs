@@ -42,8 +42,10 @@ pub(crate) fn excess(
     let is_granted = |hub: &HubPrincipal| match &record.scope.group {
         None => roster.extensions().history_from(&hub.hub).is_some_and(|since| since <= record.first_released),
         Some(group) => {
-            let mut earlier = chain.in_force().into_iter().filter(|earlier| earlier.version() <= roster.version());
-            hub.groups.contains(group) && earlier.any(|earlier| earlier.extensions().history_groups.contains(group))
+            let earlier = chain.in_force().into_iter().filter(|earlier| earlier.version() <= roster.version());
+            // The release's own roster counts even if a conflicting one appeared later, which the hub could not know.
+            let mut rosters = earlier.chain([roster]);
+            hub.groups.contains(group) && rosters.any(|known| known.extensions().history_groups.contains(group))
         }
     };
     let covered = record.scope.covered_classes(table);

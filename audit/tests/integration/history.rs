@@ -7,6 +7,7 @@ use cresset_policy::engine::HISTORY_ENGINE_VERSION;
 use cresset_policy::history::{HistoryRecord, HistoryScope};
 use cresset_policy::{Engine, ReleasePlan};
 use cresset_protocol::ids::{GroupId, UnixSeconds};
+use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::extensions::{HistoryGrant, RosterExtensions};
 
 use crate::support::log::START;
@@ -55,4 +56,36 @@ fn history_with_red_or_without_its_parent_is_invalid() {
     });
     expect(&with_red, Verdict::Invalid, NOT_COVERED);
     expect(&audit(&[3], |record, _, _| record.parent.index.0 -= 1), Verdict::Invalid, "its target is not leaf");
+}
+
+#[test]
+fn a_later_conflict_with_the_granting_roster_does_not_invalidate_history() {
+    let group = GroupId([7; 16]);
+    let mut story = AuditFixture::begin();
+    story.publish();
+    let mut extensions = RosterExtensions::default();
+    extensions.history_groups.insert(group);
+    story.consortium.change_extended(|body| extensions.append_to(body).unwrap(), |_| ());
+    let mut plan = story.plan();
+    plan.audit.situation.addressed_groups.insert(group);
+    for hub in &mut plan.audit.recipients {
+        hub.groups.insert(group);
+    }
+    let earlier = plan.audit.clone();
+    let scope = HistoryScope { group: Some(group), approver: None };
+    let plan = plan.into_history(&Engine::baseline().unwrap(), &earlier, &scope, &[hub_id(3)].into()).unwrap();
+    assert_eq!(plan.views.len(), 1);
+    let record = HistoryRecord { scope, parent: story.leaf(story.views[1]), first_released: UnixSeconds(START) };
+    let mut table = plan.audit.to_bytes().unwrap();
+    record.add_to_table(&mut table).unwrap();
+    story.publish_as(&plan, &table, 1);
+
+    let granting = story.consortium.chain().current();
+    let without_grant = story.consortium.sign(granting.body(), 2);
+    let mut predecessors = vec![granting.digest(), roster_digest(&without_grant.body)];
+    predecessors.sort();
+    story.consortium.rosters.push(without_grant);
+    story.consortium.change(|body| body.predecessors = predecessors);
+    let report = replay(&story.consortium.request(&[&story.export(0)]));
+    assert_eq!(report.verdict(), Verdict::SignedOnly, "{}", report.to_text());
 }
