@@ -48,11 +48,13 @@ impl HistoryScope {
         (0u32..).zip(&table.classes).filter(|(_, class)| covers(class)).map(|(number, _)| number).collect()
     }
 
-    /// The covered classes of an earlier release that went to some hub then. Empty unless the container's is among them.
+    /// The covered classes of an earlier release that went to a hub that was not named. Empty unless the container's is among them.
     pub fn eligible_classes(&self, earlier: &ReleaseAudit) -> BTreeSet<u32> {
         let released: BTreeSet<u32> =
             (0..earlier.recipients.len()).flat_map(|recipient| earlier.released_classes(recipient)).collect();
-        let eligible = &self.covered_classes(earlier) & &released;
+        let unnamed = earlier.recipients.iter().enumerate().filter(|(_, hub)| !hub.named);
+        let shared: BTreeSet<u32> = unnamed.flat_map(|(recipient, _)| earlier.released_classes(recipient)).collect();
+        let eligible = &self.covered_classes(earlier) & &shared;
         let is_anonymous = |class: &u32| earlier.classes.get(*class as usize).is_some_and(|it| it.strip_attribution);
         // A view without the anonymous units would name the author whom they hide.
         let names_author = released.iter().any(is_anonymous) && !eligible.iter().any(is_anonymous);

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
     use crate::bundle::{Layer, PolicyBundle};
     use crate::engine::ENGINE_VERSION;
-    use crate::plan::tests::{EE, GROUP, event, origin, recipient, recipients};
+    use crate::plan::tests::{GROUP, LU, event, origin, recipient, recipients};
     use crate::plan::{Addressing, plan_release};
     use crate::release::Approver;
     use crate::replay::{BundleSet, ReplayResult, replay};
@@ -72,7 +72,7 @@ mod tests {
         HistoryScope { group: Some(GROUP), approver: Some(Approver { user: 7, at: UnixSeconds(1) }) };
 
     fn to_group(only: bool) -> Addressing {
-        Addressing { groups: [GROUP].into(), to: [EE].into(), only }
+        Addressing { groups: [GROUP].into(), to: [LU].into(), only }
     }
 
     fn history(then: &Engine, now: &Engine, addressing: &Addressing, scope: HistoryScope) -> ReleasePlan {
@@ -114,6 +114,14 @@ mod tests {
         let (strict, _) = forbidding(r#"resource.tlp == "AMBER""#);
         let plan = history(&strict, &Engine::baseline().unwrap(), &to_group(false), APPROVED);
         assert_eq!(plan.views[0].units, [0, 1, 2]);
+    }
+
+    #[test]
+    fn what_went_only_to_named_hubs_is_not_history_under_a_laxer_policy() {
+        let (strict, _) = forbidding("!principal.named");
+        for scope in [HistoryScope::default(), APPROVED] {
+            assert!(history(&strict, &Engine::baseline().unwrap(), &to_group(false), scope).views.is_empty());
+        }
     }
 
     #[test]
