@@ -142,7 +142,7 @@ impl HistoryService {
         publisher.under_way.wait_for_current();
         publisher.check_may_publish()?;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
-        if !publisher.log.writer.status().gate_open || !publisher.store.queued_entries(LeafKind::Publish)?.is_empty() {
+        if !publisher.log.writer.status().gate_open || self.may_have_queued_version()? {
             return Err(log_unavailable());
         }
         // After a restore, the log may have later versions and withdrawals of the stored objects.
@@ -152,6 +152,12 @@ impl HistoryService {
         let sync = &self.lifecycle.sync;
         while sync.withdrawals.follow(&sync.ingest.intake)? {}
         Ok(())
+    }
+
+    /// Whether the log's queue may hold a version that the catalog does not show yet. Every version has a private RELEASE leaf,
+    /// whereas a TLP:RED one has no PUBLISH leaf.
+    pub(super) fn may_have_queued_version(&self) -> Result<bool, StoreError> {
+        Ok(!self.publisher.store.queued_entries(LeafKind::Private)?.is_empty())
     }
 
     /// Moves a job past its next page, and returns the local copies in that page, newest first.

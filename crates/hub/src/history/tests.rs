@@ -168,3 +168,14 @@ async fn history_outlasts_a_suspension_and_a_restart_and_is_sent_once() {
     block_in_place(|| group.origin.services.history.retry()).unwrap();
     assert_eq!((group.settle(), group.published_views()), (Some((Done, [1, 0, 0])), 2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queued_red_version_is_noticed() {
+    let group = Group::start().await;
+    let origin = &group.origin.services;
+    assert!(!origin.history.may_have_queued_version().unwrap());
+    block_in_place(|| origin.log.writer.pause());
+    let query = serde_json::from_value(json!({ "to": "EE", "lane": "urgent" })).unwrap();
+    origin.publisher.publish(Some(1_001), event(1, 20, "tlp:red", "tlp:red"), query).await.unwrap();
+    assert!(origin.history.may_have_queued_version().unwrap());
+}
