@@ -124,7 +124,7 @@ class GrowingLog(Replica):
         share = cbor.parse(SHARES[entry.leaf.kind], entry.opening.share)
         match share:
             case Heads():
-                self.heads |= {head.log: head for head in share.heads}
+                self.heads |= {head.log: head for head in share.heads if self.chain.listing(head.log)}
             case Policy():
                 self.records.policies[entry.index] = share.bundles
             case Erase(extent=1, log=None):

@@ -73,8 +73,6 @@ class Series:
         if len(self.chain.versions[-1]) > 1:
             self.found.add(("fork", "roster", "a quorum has signed several rosters of one version"))
         statement = self.chain.check_signature(bundle)
-        if statement and (signer := self.chain.listing(statement.log)):
-            self.exports[signer[0].domain] = max(self.exports.get(signer[0].domain, 0), bundle.manifest.created)
         self._read_logs(file, bundle, statement)
         self._compare_heads()
 
@@ -91,6 +89,8 @@ class Series:
                 log.extend()
                 if listed.own and is_whole:
                     log.check_private(policy_bundles([bundle], Findings()))
+            if log.export_time:
+                self.exports[hub.domain] = max(self.exports.get(hub.domain, 0), log.export_time)
 
     def _compare_heads(self) -> None:
         for witness in self.logs.values():
@@ -124,8 +124,12 @@ class Series:
         newest = log.signed_time if log and log.signed_size else self.chain.in_force[-1].body.issued
         if max(self.exports.values(), default=0) - newest > STALE_SECONDS:
             yield "silent", hub.logs[-1].origin, "its newest checkpoint is too old"
+        elif newest - self.now > STALE_SECONDS:
+            yield "silent", hub.logs[-1].origin, "its newest checkpoint is dated in the future"
         if log and (len(log.entries) < log.signed_size or log.private_size < log.export_size):
             yield "waiting", log.origin, "some signed leaves or their private records have not arrived"
+        elif log and log.unopened - log.records.erased:
+            yield "waiting", log.origin, "some private records are absent"
 
     def summaries(self) -> list[dict[str, object]]:
         return [

@@ -85,15 +85,16 @@ impl Intake<'_> {
             self.found.push((FindingKind::Fork, "roster".to_owned(), what));
         }
         let signature = VerifiedBundleSignature::verify(&bundle, chain).map_err(IntakeError::Invalid)?;
-        if let Some(signature) = &signature {
-            let newest = self.state.exports.entry(signature.by.clone()).or_default();
-            *newest = signature.time.max(*newest);
-        }
         for listed in &manifest.logs {
             let Some((hub, entry)) = log_entry(chain, &listed.log) else { continue };
             let reader = LogReader { bundle: &bundle, listed, chain, hub, entry };
             if let Err(error) = self.read_log(&reader, signature.as_ref().filter(|_| listed.own)) {
                 self.note(error, &entry.origin)?;
+            }
+            // A signature alone is not an export: a hub could leave out its own log, and so all its decisions.
+            if let Some(time) = self.state.logs.get(&listed.log).map(|log| log.exported.time).filter(|time| *time > 0) {
+                let newest = self.state.exports.entry(hub.domain.clone()).or_default();
+                *newest = time.max(*newest);
             }
         }
         Ok(self.compare_heads(chain)?)

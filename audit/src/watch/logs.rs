@@ -87,6 +87,8 @@ pub(super) fn extend(
             entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid)?;
             read_public(reader, &mut next, index, &entry, &mut findings);
         }
+        // Heads of invented logs are never compared, so they would stay in the state for ever.
+        next.heads.retain(|id, _| log_entry(reader.chain, id).is_some());
     }
     if tree.root_at(end)? != signed.checkpoint.root {
         // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.

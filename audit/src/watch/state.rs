@@ -13,7 +13,7 @@ use crate::silence::SilenceDetector;
 pub(super) struct WatchState {
     #[n(0)]
     pub(super) logs: BTreeMap<LogId, WatchedLog>,
-    /// The time of each hub's newest signed bundle, by domain.
+    /// The time of each hub's newest signed bundle with its own current log, by domain.
     #[n(1)]
     pub(super) exports: BTreeMap<String, u64>,
     /// The files in the watched directories, by path.
@@ -140,6 +140,10 @@ pub(super) struct WatchFinding {
 impl WatchState {
     /// Stores a finding unless it is known. Each kind has its own limit, so that no flood can displace a fork.
     pub(super) fn record(&mut self, new: WatchFinding) {
+        // A new invalid file can have the name of one that the auditor has dismissed, so it gets the new time.
+        if new.kind == FindingKind::Invalid {
+            self.findings.retain(|old| old.kind != new.kind || old.subject != new.subject || old.what != new.what);
+        }
         let alike = || self.findings.iter().enumerate().filter(|(_, old)| old.kind == new.kind);
         if alike().any(|(_, old)| old.subject == new.subject && old.what == new.what) {
             return;

@@ -197,12 +197,18 @@ fn conditions(
                 entry.origin.clone(),
                 format!("no bundle has a checkpoint after {}", when(newest)),
             ));
+        } else if newest.saturating_sub(limits.now.0) > STALE_SECONDS {
+            let what = format!("its newest checkpoint is dated in the future, {}; check the hub's clock", when(newest));
+            found.push((FindingKind::Silent, entry.origin.clone(), what));
         }
         if let Some(log) = log.filter(|log| log.verified.size < log.largest.size) {
             let what = format!("{} leaves are signed, and {} are verified", log.largest.size, log.verified.size);
             found.push((FindingKind::Waiting, entry.origin.clone(), what));
         } else if let Some(log) = log.filter(|log| log.private.size < log.exported.size) {
             let what = format!("its hub's bundles lack the private records from leaf {} on", log.private.size);
+            found.push((FindingKind::Waiting, entry.origin.clone(), what));
+        } else if let Some(first) = log.and_then(|log| log.private.unopened.first()) {
+            let what = format!("its hub's bundles lack the private record of leaf {first}");
             found.push((FindingKind::Waiting, entry.origin.clone(), what));
         }
     }

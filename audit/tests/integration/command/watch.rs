@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use assert_cmd::Command;
 use cresset_audit::source::InMemoryBundle;
-use cresset_protocol::ids::{NodeHash, TreeSize};
+use cresset_protocol::ids::{LogId, NodeHash, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::heads::LogHead;
@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::months::{AT, EE, LU, Run};
 use crate::support::traffic::{TrafficFixture, sign};
-use crate::support::{reseal, second, write_archive};
+use crate::support::{reseal, second, with_manifest, write_archive};
 
 struct WatchFixture {
     traffic: TrafficFixture,
@@ -214,4 +214,70 @@ fn a_damaged_state_is_never_replaced_silently() {
     let fixture = WatchFixture::start();
     std::fs::write(fixture.path("state/state.cbor"), "").unwrap();
     fixture.run("").expect(1, &["its state is damaged"]);
+}
+
+#[test]
+fn a_hub_that_stops_exporting_its_own_log_is_overdue() {
+    let mut fixture = WatchFixture::start();
+    fixture.pass(4 * 3_600);
+    fixture.share();
+    let bundle = fixture.altered(|bundle| {
+        with_manifest(bundle, |manifest| manifest.logs.iter_mut().for_each(|log| log.own = false));
+        bundle.0.retain(|path, _| !path.contains("/checkpoints/"));
+    });
+    fixture.deliver("2", &fixture.traffic.export(EE));
+    fixture.deliver("3", &bundle);
+    fixture.check(11, &["its newest bundle is from"]);
+}
+
+#[test]
+fn a_bundle_that_ends_early_does_not_hide_withheld_records() {
+    let mut fixture = WatchFixture::start();
+    let log = &mut fixture.traffic.story.logs[AT];
+    for _ in 0..2 {
+        log.noise(1);
+        log.checkpoint();
+    }
+    let last = LogPaths(log.id).checkpoint_at(TreeSize(log.size()));
+    fixture.deliver("2", &fixture.altered(|bundle| bundle.0.retain(|path, _| *path != last)));
+    fixture.deliver("3", &fixture.traffic.export(EE));
+    fixture.check(12, &["lack the private record of leaf"]);
+}
+
+#[test]
+fn a_checkpoint_from_the_future_does_not_hide_a_silence() {
+    let mut fixture = WatchFixture::start();
+    let log = &mut fixture.traffic.story.logs[LU];
+    log.noise(1);
+    log.clock = Some(UnixSeconds(fixture.traffic.now + 86_400));
+    log.checkpoint();
+    fixture.deliver("2", &fixture.traffic.export(AT));
+    fixture.check(11, &["dated in the future"]);
+}
+
+#[test]
+fn a_dismissed_invalid_file_does_not_hide_the_next_one_of_that_name() {
+    let mut fixture = WatchFixture::start();
+    let checkpoint = LogPaths(fixture.traffic.story.logs[LU].id).checkpoint();
+    for _ in 0..2 {
+        fixture.share();
+        let since = format!("--since {}", fixture.traffic.now);
+        fixture.run(&since).expect(0, &[]);
+        fixture.deliver("2", &fixture.altered(|bundle| bundle.0.get_mut(&checkpoint).unwrap().fill(0xff)));
+        fixture.run(&since).expect(40, &["INVALID in/2.tar"]);
+    }
+}
+
+#[test]
+fn heads_of_unlisted_logs_are_not_stored() {
+    let mut fixture = WatchFixture::start();
+    let story = &mut fixture.traffic.story;
+    let roster = story.roster();
+    let head = LogHead { log: LogId([0xab; 32]), size: TreeSize(2), root: NodeHash([9; 32]) };
+    story.logs[EE].state_heads(vec![head], &roster);
+    story.logs[EE].checkpoint();
+    fixture.deliver("2", &fixture.traffic.export(AT));
+    fixture.check(0, &[]);
+    let state = std::fs::read(fixture.path("state/state.cbor")).unwrap();
+    assert!(!state.windows(32).any(|bytes| bytes == head.log.0));
 }
