@@ -112,7 +112,7 @@ impl Store {
         scope: &BundleScope,
         mut selection: RecordSelection<'_>,
     ) -> Result<UnfinishedBundle> {
-        let mut writer = BundleWriter::create(destination, scope.created)?;
+        let mut writer = BundleWriter::create(destination, scope.created, 0o666)?;
         let mut records = self.logs.logs()?;
         if let LogSelection::Only(ids) = &scope.logs {
             records.retain(|record| ids.contains(&record.id));

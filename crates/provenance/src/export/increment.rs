@@ -27,7 +27,8 @@ impl Store {
         exported: &mut BTreeMap<LogId, u64>,
         leaves_max: u64,
     ) -> Result<UnfinishedBundle> {
-        let mut writer = BundleWriter::create(destination, scope.created)?;
+        // These archives show who received what, and stay for days in a directory that others may be able to read.
+        let mut writer = BundleWriter::create(destination, scope.created, 0o640)?;
         // All sizes are fixed first, so that the logs and the rosters are of the same moment.
         let mut heads = Vec::new();
         for record in self.logs.logs()? {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use cresset_protocol::ids::UnixSeconds;
@@ -63,10 +64,11 @@ enum BundleSink {
 }
 
 impl BundleWriter {
-    pub(super) fn create(destination: BundleDestination<'_>, created: UnixSeconds) -> Result<Self> {
+    /// `mode` gives an archive's permissions, before the umask.
+    pub(super) fn create(destination: BundleDestination<'_>, created: UnixSeconds, mode: u32) -> Result<Self> {
         let sink = match destination {
             BundleDestination::Archive(path) => {
-                BundleSink::Archive(Archive::create(path, created).map_err(StoreError::io(path))?)
+                BundleSink::Archive(Archive::create(path, created, mode).map_err(StoreError::io(path))?)
             }
             BundleDestination::Directory(dir) => {
                 std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
@@ -127,7 +129,7 @@ struct Archive {
 }
 
 impl Archive {
-    fn create(path: &Path, created: UnixSeconds) -> io::Result<Self> {
+    fn create(path: &Path, created: UnixSeconds, mode: u32) -> io::Result<Self> {
         if path.symlink_metadata().is_ok() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -136,7 +138,8 @@ impl Archive {
         let top = top.map_or_else(|| "bundle".into(), PathBuf::from);
         // The timestamp keeps a file left by a crash from blocking the next export.
         let partial = path.with_added_extension(format!("{created}.partial"));
-        let builder = tar::Builder::new(BufWriter::new(File::create_new(&partial)?));
+        let file = File::options().write(true).create_new(true).mode(mode).open(&partial)?;
+        let builder = tar::Builder::new(BufWriter::new(file));
         Ok(Self { builder, path: path.to_owned(), partial, top, created })
     }
 

@@ -1,3 +1,5 @@
+use std::os::unix::fs::MetadataExt;
+
 use cresset_gateway::connector::StepProgress;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_protocol::ids::LeafIndex;
@@ -114,6 +116,7 @@ async fn scheduled_exports_resume_pause_when_full_and_delete_only_their_own_file
     assert_eq!(export(100).unwrap(), StepProgress::Idle);
     assert_eq!(export(1).unwrap(), StepProgress::Idle);
     let newest = files().pop_last().unwrap();
+    assert_eq!(newest.metadata().unwrap().mode() & 0o007, 0, "other users must not read a bundle");
     assert!(!String::from_utf8_lossy(&std::fs::read(&newest).unwrap()).contains("tile/entries"), "no leaf is new");
 
     std::fs::write(newest, vec![0; 1 << 20]).unwrap();
