@@ -1,7 +1,9 @@
 //! An officer's part of `cresset-pki continue`: approving requests, proposing and signing. Each signature needs confirmation.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::RosterBody;
 use data_encoding::HEXLOWER;
@@ -10,7 +12,7 @@ use super::open_items::{PendingJoinRequest, PendingRosterProposal};
 use super::state::ConsortiumState;
 use super::tasks::tally;
 use super::{Workdir, proposal};
-use crate::error::Result;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::short_hex;
 use crate::request::OfficerDecision;
@@ -103,19 +105,19 @@ impl OfficerSteps<'_> {
         }
         // An ignored file may be a rejection, so show the warnings before signing.
         self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        self.state.pending.proposals.iter().try_for_each(|proposal| self.present(proposal))?;
+        let reviewed = self.present_all()?;
         if is_own {
             eprintln!(
                 "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
             );
         }
-        let count = self.state.pending.proposals.len();
+        let count = reviewed.len();
         if count > 1 {
             eprintln!(
                 "warning: there are {count} proposals, and you can sign only one; agree on it with the others first"
             );
         }
-        for proposal in &mut self.state.pending.proposals {
+        for proposal in self.state.pending.proposals.iter_mut().filter(|open| reviewed.contains(&open.digest)) {
             let version = proposal.body.version;
             let digest = proposal.digest;
             if consent::agrees(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
@@ -126,6 +128,33 @@ impl OfficerSteps<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Shows the proposals, and returns those that the officer could read in full. Hubs cannot check encrypted groups, and keep a
+    /// signed proposal until its version is taken, so an unreadable one must not block the others.
+    fn present_all(&mut self) -> Result<BTreeSet<RosterDigest>> {
+        // After this check, `NotAnOfficer` can only mean that a group is not encrypted to this officer.
+        officer::check_is_among_officers(self.holder, &self.state.roster().body().officers)?;
+        let mut reviewed = BTreeSet::new();
+        for proposal in &self.state.pending.proposals {
+            match self.present(proposal) {
+                Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
+                    let signers = tally("signed", &proposal.signed_by(), &self.state.roster());
+                    let line = format!(
+                        "Not signed: proposal {} ({signers}) has a sharing group that is invalid or not encrypted to you. \
+                         Tell the other officers; `cresset-pki roster next` proposes another.",
+                        proposal.digest
+                    );
+                    eprintln!("{line}");
+                    self.done.push(line);
+                }
+                shown => {
+                    shown?;
+                    reviewed.insert(proposal.digest);
+                }
+            }
+        }
+        Ok(reviewed)
     }
 
     /// Shows what a proposal changes, and how that compares with the requests that the officer has.

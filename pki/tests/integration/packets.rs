@@ -2,9 +2,11 @@
 
 use std::fs;
 
+use cresset_protocol::codec;
 use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalPossession, RenewalRequest};
+use cresset_protocol::membership::roster::RosterBody;
 use cresset_token::csr::HubKeyNames;
 use cresset_token::{KeyName, KeyStore};
 use data_encoding::HEXLOWER;
@@ -247,4 +249,19 @@ fn an_officer_packet_of_an_earlier_release_still_counts() {
     fs::write(machines.consortium.path("officer-1/exchange/officer-3.packet"), legacy).unwrap();
     says(&machines.run("officer-1", "continue ../officer-3/roster.cbor"), "decided on is missing");
     says(&machines.run("officer-1", "continue ../AT.request"), "Signed version 1");
+}
+
+#[test]
+fn a_proposal_with_an_unreadable_group_is_not_signed_and_blocks_no_other() {
+    let mut machines = Machines::founded();
+    machines.join("AT");
+    machines.expect("officer-3", "roster next --group energy=AT --out ../body", 0);
+    let mut bytes = fs::read(machines.consortium.path("body")).unwrap();
+    let body: RosterBody = codec::decode(&bytes, bytes.len()).unwrap();
+    let at = bytes.windows(32).position(|window| window == body.groups[0].commitment).unwrap();
+    bytes[at] ^= 1;
+    fs::write(machines.consortium.path("officer-3/exchange/unreadable.body"), bytes).unwrap();
+    says(&machines.run("officer-3", "continue"), "invalid or not encrypted to you");
+    assert_eq!(machines.last_packet().of_kind(PartKind::SIGNATURE).count(), 0);
+    says(&machines.run("officer-3", "continue ../body"), "Signed version 2");
 }
