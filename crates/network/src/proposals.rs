@@ -1,4 +1,4 @@
-//! Both sides of `/cresset/proposals/1` (`protocol-spec/22-proposals.md`): one request and one response on each stream.
+//! Both sides of `/cresset/proposals/1` (`protocol-spec/23-proposals.md`): one request and one response on each stream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use cresset_crypto::Verifier;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::packet::{PACKET_PARTS_MAX, Packet};
+use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::proposals::{HubReport, PartDigest, ProposalMessage};
 use cresset_protocol::membership::roster::SignedRoster;
 
@@ -87,7 +87,7 @@ pub(super) fn with_hub(
             ProposalMessage::reply_to(&at_hub, own.parts().map(|part| (PartDigest::of(part), part)), chain.as_ref());
         if !is_roster_new && request.parts.is_empty() && request.rosters.is_empty() {
             // Each response repeats the open parts, so the last one has them all.
-            let parts: Packet = response.parts.into_iter().take(PACKET_PARTS_MAX).collect();
+            let parts: Packet = response.parts.into_iter().collect();
             let packet = selection::received(&parts, &chain.ok_or_else(|| failure("it sent no roster".to_owned()))?);
             return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), is_isolated }));
         }

@@ -1,11 +1,11 @@
-//! The message with which officers and hubs exchange open packet parts (`protocol-spec/22-proposals.md`).
+//! The message with which officers and hubs exchange open packet parts (`protocol-spec/23-proposals.md`).
 
 use std::collections::BTreeSet;
 
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, decode};
 
 use super::chain::RosterChain;
-use super::packet::{PacketPart, PartKind};
+use super::packet::{PACKET_PARTS_MAX, PacketPart, PartKind};
 use super::roster::SignedRoster;
 use crate::codec::{self, CodecError};
 use crate::hash::sha256;
@@ -57,13 +57,13 @@ pub struct ProposalMessage {
     #[n(0)]
     pub known_parts: BTreeSet<PartDigest>,
     /// Parts for the receiver.
-    #[n(1)]
+    #[cbor(n(1), decode_with = "read_list")]
     pub parts: Vec<PacketPart>,
     /// The rosters that the sender has. Empty between hubs, which have their own protocol for rosters.
     #[n(2)]
     pub known_rosters: BTreeSet<RosterDigest>,
     /// Rosters for the receiver, in the order of the chain.
-    #[n(3)]
+    #[cbor(n(3), decode_with = "read_list")]
     pub rosters: Vec<SignedRoster>,
     /// Present in a hub's response to an officer.
     #[n(4)]
@@ -75,7 +75,7 @@ pub struct ProposalMessage {
 #[cbor(map)]
 pub struct HubReport {
     /// Why parts or rosters of the request were refused.
-    #[n(0)]
+    #[cbor(n(0), decode_with = "read_list")]
     pub refusals: Vec<String>,
     /// Whether there are other active hubs, and none of them is connected.
     #[n(1)]
@@ -124,5 +124,33 @@ impl ProposalMessage {
             }
         }
         message
+    }
+}
+
+/// Checks a list's length before allocating, because a decoded item can be 24 times as large as its encoding.
+fn read_list<'b, C, T: Decode<'b, C>>(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Vec<T>, decode::Error> {
+    let count = decoder.array()?.filter(|count| *count <= PACKET_PARTS_MAX as u64);
+    let count = count.ok_or_else(|| decode::Error::message("too many parts, rosters or refusals in the message"))?;
+    (0..count).map(|_| T::decode(decoder, context)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_list_is_limited() {
+        for count in [PACKET_PARTS_MAX, PACKET_PARTS_MAX + 1] {
+            let parts = vec![PacketPart { kind: PartKind::POLICY, bytes: Vec::new() }; count];
+            let rosters = vec![SignedRoster::new(Vec::new(), Vec::new()); count];
+            let report = Some(HubReport { refusals: vec![String::new(); count], is_isolated: false });
+            for message in [
+                ProposalMessage { parts, ..ProposalMessage::default() },
+                ProposalMessage { rosters, ..ProposalMessage::default() },
+                ProposalMessage { report, ..ProposalMessage::default() },
+            ] {
+                assert_eq!(ProposalMessage::from_bytes(&message.to_bytes()).is_ok(), count == PACKET_PARTS_MAX);
+            }
+        }
     }
 }
