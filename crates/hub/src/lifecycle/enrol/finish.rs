@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use cresset_crypto::{Verifier, encryption_key_id, hpke_open};
 use cresset_network::transport::{self, judge_certificate};
+use cresset_policy::PolicyBundle;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
-use cresset_protocol::membership::packet::Packet;
+use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
@@ -23,6 +24,7 @@ use super::recovery::fingerprint;
 use crate::error::ServiceError;
 use crate::lifecycle::LifecycleService;
 use crate::lifecycle::renewal::listing::{HeldKeyMaterial, LOG};
+use crate::policy;
 use crate::state::data_dir::{DataDir, DataDirError};
 
 /// The purpose for which a welcome bundle is loaded.
@@ -103,10 +105,23 @@ pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeRepor
     };
     let verified = verify(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
     let (chain, certificates) = verified.map_err(refused)?;
+    // No hub releases under a roster without its policy, and peers may be able to fetch that only from this hub.
+    let policy_error = named_policy(bundle, &chain.effective())
+        .and_then(|named| policy::import(&lifecycle.publisher.policy, &named).err());
     lifecycle.membership.accept(&chain.to_file().rosters, now).map_err(ServiceError::integrity)?;
     data_dir.set_certificates(&certificates)?;
     lifecycle.renewal.new_certificate.notify_one();
-    WelcomeReport::new(data_dir, &chain.effective(), now).map_err(refused)
+    let mut report = WelcomeReport::new(data_dir, &chain.effective(), now).map_err(refused)?;
+    report.warnings.extend(policy_error.map(|error| format!("cannot import the consortium's policy: {error}")));
+    Ok(report)
+}
+
+/// The policy bundle that the roster names, if the file is a packet that has it.
+fn named_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBundle> {
+    let digest = roster.body().policy?;
+    let packet = Packet::from_bytes(file).ok()?;
+    let mut bundles = packet.of_kind(PartKind::POLICY).filter_map(|bytes| PolicyBundle::from_bytes(bytes).ok());
+    bundles.find(|bundle| bundle.digest() == digest)
 }
 
 /// Returns the merged roster chain and the certificates, if they fit this hub's keys.

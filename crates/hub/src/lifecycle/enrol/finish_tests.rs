@@ -2,6 +2,7 @@
 
 use cresset_crypto::{EncryptionKeyPair, encryption_key_id, hpke_seal};
 use cresset_network::transport::fixture::{Consortium, NOW, hub_params};
+use cresset_policy::{Layer, PolicyBundle};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
@@ -18,9 +19,11 @@ use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
 
 use super::EnrolError;
-use super::finish::{WelcomePurpose, WelcomeReport, finish};
+use super::finish::{WelcomePurpose, WelcomeReport, adopt, finish};
 use super::request::{EnrolmentParams, designation, make};
 use crate::config::HubConfig;
+use crate::policy;
+use crate::startup::fixture::TestHub;
 use crate::state::data_dir::DataDir;
 
 const DOMAIN: &str = "at.hub.example";
@@ -315,4 +318,33 @@ fn a_welcome_for_somebody_else_is_refused() {
         finish(&scene.data_dir, &scene.keys, b"welcome", LATER, WelcomePurpose::Enrolment),
         Err(EnrolError::Codec(_))
     ));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_hub_takes_only_the_named_policy_from_a_packet() {
+    let running = TestHub::start(|_| ()).await;
+    let lifecycle = &running.services.lifecycle;
+    let chain = lifecycle.membership.chain();
+    let roster = chain.effective();
+    let consortium = roster.consortium();
+    let hub = lifecycle.me;
+    let recipient = &roster.hub(&hub).unwrap().encryption_keys[0].key;
+    let key = encryption_key_id(recipient);
+    let held = lifecycle.log.data_dir.certificates().unwrap();
+    let certificates = held.chain.into_iter().chain([held.root]).map(CertificateDer).collect();
+    let content = WelcomeContent { certificates, rosters: chain.to_file() };
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &hub, &key);
+    let sealed = hpke_seal(recipient, &info, &[], &content.to_bytes()).unwrap();
+
+    let named = PolicyBundle::overlay("agreement", 1, Layer::Consortium, "");
+    let other = PolicyBundle::overlay("agreement", 2, Layer::Consortium, "");
+    let next = RosterBody { policy: Some(named.digest()), ..chain.draft() };
+    let mut packet = Packet::default();
+    packet.insert(PartKind::WELCOME, WelcomeBundle { consortium, hub, key, sealed }.to_bytes());
+    packet.insert(PartKind::ROSTERS, running.signed_roster(&next));
+    packet.insert(PartKind::POLICY, named.to_bytes());
+    packet.insert(PartKind::POLICY, other.to_bytes());
+    assert_eq!(adopt(lifecycle, &packet.to_bytes()).unwrap().roster_version, 2);
+    assert!(policy::is_stored(&running.services.policy, &named.digest()).unwrap());
+    assert!(!policy::is_stored(&running.services.policy, &other.digest()).unwrap());
 }
