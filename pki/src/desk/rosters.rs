@@ -28,6 +28,8 @@ pub(super) struct RosterStore {
 struct CachedChain {
     chain: Arc<RosterChain>,
     files: [FileState; 2],
+    /// Whether the chain has versions that a restart would lose.
+    is_unsaved: bool,
 }
 
 impl RosterStore {
@@ -35,7 +37,7 @@ impl RosterStore {
     pub(super) fn open(consortium: &ConsortiumId, saved: PathBuf, offered: PathBuf) -> Result<Self> {
         let chain = Arc::new(membership::verify(if saved.exists() { &saved } else { &offered }, consortium)?);
         let files = [file_state(&saved), None];
-        Ok(Self { saved, offered, cache: Mutex::new(CachedChain { chain, files }) })
+        Ok(Self { saved, offered, cache: Mutex::new(CachedChain { chain, files, is_unsaved: false }) })
     }
 
     /// The newest chain.
@@ -45,32 +47,52 @@ impl RosterStore {
 
     /// Verifies and adds rosters, up to the first that is invalid.
     pub(super) fn accept(&self, rosters: &[SignedRoster]) -> Result<()> {
-        self.extend(&mut self.refreshed().chain, rosters)
+        let mut cache = self.refreshed();
+        let outcome = cache.extend(rosters);
+        cache.save(&self.saved).and(outcome)
     }
 
     fn refreshed(&self) -> MutexGuard<'_, CachedChain> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let CachedChain { chain, files } = &mut *cache;
-        for (path, known) in [&self.saved, &self.offered].into_iter().zip(files) {
+        let has_failed_before = cache.is_unsaved;
+        let mut states = cache.files;
+        for (path, known) in [&self.saved, &self.offered].into_iter().zip(&mut states) {
             let state = file_state(path);
             if std::mem::replace(known, state) == state || state.is_none() {
                 continue;
             }
-            if let Err(error) = membership::read(path).and_then(|file| self.extend(chain, &file.rosters)) {
+            if let Err(error) = membership::read(path).and_then(|file| cache.extend(&file.rosters)) {
                 tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
             }
         }
+        cache.files = states;
+        // Every request retries a failed write, but only the first failure is logged here.
+        if let Err(error) = cache.save(&self.saved)
+            && !has_failed_before
+        {
+            tracing::warn!(%error, "cannot save the roster");
+        }
         cache
     }
+}
 
-    fn extend(&self, chain: &mut Arc<RosterChain>, rosters: &[SignedRoster]) -> Result<()> {
-        let mut next = RosterChain::clone(chain);
+impl CachedChain {
+    fn save(&mut self, path: &Path) -> Result<()> {
+        if self.is_unsaved {
+            files::write(path, &self.chain.to_file().to_bytes())?;
+            self.is_unsaved = false;
+        }
+        Ok(())
+    }
+
+    fn extend(&mut self, rosters: &[SignedRoster]) -> Result<()> {
+        let mut next = RosterChain::clone(&self.chain);
         let outcome = rosters.iter().try_for_each(|roster| next.accept(roster, clock::now(), &Verifier).map(drop));
-        if next.iter().map(Arc::as_ptr).ne(chain.iter().map(Arc::as_ptr)) {
+        if next.iter().map(Arc::as_ptr).ne(self.chain.iter().map(Arc::as_ptr)) {
             tracing::info!(version = next.current().version().0, "roster accepted");
             // A removal must apply even if the disk is full.
-            *chain = Arc::new(next);
-            files::write(&self.saved, &chain.to_file().to_bytes())?;
+            self.chain = Arc::new(next);
+            self.is_unsaved = true;
         }
         Ok(outcome?)
     }

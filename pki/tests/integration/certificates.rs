@@ -206,11 +206,19 @@ fn the_desk_keeps_signed_rosters_and_shows_them_to_members_only() {
     without_quorum.rosters[0].signatures.truncate(1);
     assert_eq!(desk.ask("POST", "/v1/rosters", &without_quorum.to_bytes()).0, 403);
     assert_eq!(desk.status()["roster_version"], 1);
-    assert_eq!(desk.ask("POST", "/v1/rosters", &newest.to_bytes()).0, 200);
+
+    // A removal applies even if it cannot be saved, and a later request saves it.
+    let obstacle = consortium.path("issuing/roster.cbor.new");
+    fs::create_dir(&obstacle).unwrap();
+    assert_ne!(desk.ask("POST", "/v1/rosters", &newest.to_bytes()).0, 200);
+    assert_eq!(desk.status()["roster_version"], 2);
+    fs::remove_dir(&obstacle).unwrap();
+    assert_eq!(desk.status()["roster_version"], 2);
 
     drop(desk);
     let desk = IssuingServiceProcess::open(&consortium);
     assert_eq!(desk.status()["roster_version"], 2);
+    assert_eq!(desk.ask("POST", "/v1/rosters", &newest.to_bytes()).0, 200);
     assert_eq!(desk.ask("POST", "/v1/rosters/2", &renewal(&hubs[0], now()).to_bytes()), (200, newest.to_bytes()));
     for route in ["/v1/rosters/2", "/v1/certificate", "/v1/welcome"] {
         assert_eq!(desk.ask("POST", route, &renewal(&hubs[2], now()).to_bytes()).0, 403, "{route}");
