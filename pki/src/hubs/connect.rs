@@ -64,5 +64,5 @@ fn account(arguments: &ConnectArguments) -> Result<HubAccount> {
 }
 
 fn read_text(path: &Path, bytes_max: usize) -> Result<String> {
-    Ok(String::from_utf8_lossy(&files::read(path, bytes_max)?).trim().to_owned())
+    Ok(String::from_utf8_lossy(&files::read(path, bytes_max)?).trim_start_matches('\u{feff}').trim().to_owned())
 }

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use cresset_crypto::Verifier;
+use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterVersion;
-use cresset_protocol::limits::{HUBS_MAX, OFFICERS_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::{HUBS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
 use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::proposals::{CARRIED_KINDS, CERTIFICATE_CHAIN};
-use cresset_protocol::membership::roster::RosterSignature;
+use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::welcome::CertificateDer;
 use x509_cert::Certificate;
 use x509_cert::der::pem::LineEnding;
@@ -20,7 +21,7 @@ use x509_cert::der::{Decode, EncodePem};
 use crate::applicant::Applicant;
 use crate::clock;
 
-/// The parts that hubs may carry: a request to join only with an officer's approval, and a proposal only with a signature.
+/// The parts that hubs may carry: a request to join only with an officer's approval, and a proposal or its policy only with a signature.
 /// Hubs therefore neither learn of an applicant early, nor can they put a request or a proposal of their own before an officer.
 pub(super) fn carried(packet: &Packet, chain: &RosterChain) -> Packet {
     let roster = chain.effective();
@@ -42,11 +43,16 @@ pub(super) fn carried(packet: &Packet, chain: &RosterChain) -> Packet {
         })
     };
     let signed: Vec<&[u8]> = packet.of_kind(PartKind::PROPOSAL).take(OFFICERS_MAX).filter(is_signed).collect();
+    let proposed = signed.iter().filter_map(|body| codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX).ok()?.policy);
+    let policies: BTreeSet<_> = proposed.chain(roster.body().policy).collect();
     let is_carried = |part: &&PacketPart| match part.kind {
         PartKind::JOIN_REQUEST => {
             Applicant::read(&part.bytes, &consortium).is_ok_and(|applicant| approved.contains(applicant.digest()))
         }
         PartKind::PROPOSAL => signed.contains(&part.bytes.as_slice()),
+        PartKind::POLICY => {
+            PolicyBundle::from_bytes(&part.bytes).is_ok_and(|bundle| policies.contains(&bundle.digest()))
+        }
         kind => CARRIED_KINDS.contains(&kind),
     };
     packet.parts().filter(is_carried).cloned().collect()

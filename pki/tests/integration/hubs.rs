@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use assert_cmd::Command;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::packet::{PacketPart, PartKind};
 use cresset_protocol::membership::proposals::ProposalMessage;
@@ -25,7 +26,7 @@ fn connect(machines: &Machines) -> Arc<Mutex<MockHub>> {
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     fs::write(machines.consortium.path("hub.pem"), certificate.pem()).unwrap();
-    fs::write(machines.consortium.path("hub.key"), "secret\n").unwrap();
+    fs::write(machines.consortium.path("hub.key"), "\u{feff}secret\r\n").unwrap();
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -87,4 +88,19 @@ fn a_hub_neither_supplies_nor_learns_what_no_officer_has_signed_for() {
     hub.lock().unwrap().response.rosters[0].body.pop();
     assert!(machines.run("officer-3", "continue").contains("its roster is refused"));
     assert_eq!(machines.next_reader.as_deref(), Some("officer-1"));
+}
+
+#[test]
+fn a_hub_gets_a_policy_bundle_only_with_a_signature() {
+    let mut machines = Machines::founded();
+    let hub = connect(&machines);
+    fs::write(machines.consortium.path("rule.cedar"), "// A draft.\n").unwrap();
+    machines.expect("officer-3", "policy bundle ../rule.cedar --version 1 -o draft.bundle", 0);
+    machines.expect("officer-3", "roster next --policy draft.bundle", 0);
+    let mut decline = Command::new(env!("CARGO_BIN_EXE_cresset-pki"));
+    decline.current_dir(machines.consortium.path("officer-3")).arg("continue").write_stdin("no\n").assert().success();
+    assert!(hub.lock().unwrap().received.is_empty());
+
+    machines.run("officer-3", "continue");
+    assert!(hub.lock().unwrap().received.contains(&PartKind::POLICY));
 }
