@@ -97,6 +97,7 @@ impl Source {
 }
 
 fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
+    let is_toml = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
     Ok(match FileKind::of(bytes) {
         Some(FileKind::Roster) => PartKind::ROSTERS,
         Some(FileKind::Certificate) => PartKind::CERTIFICATE,
@@ -106,7 +107,8 @@ fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         Some(FileKind::RosterProposal) => PartKind::PROPOSAL,
         Some(FileKind::RosterSignature) => PartKind::SIGNATURE,
         Some(FileKind::Welcome) => PartKind::WELCOME,
-        Some(FileKind::Text) if path.extension().is_some_and(|extension| extension == "toml") => PartKind::PLAN,
+        Some(FileKind::Text) if is_toml => PartKind::PLAN,
+        _ if is_toml => return Err(PkiError::Needs("a plan that is saved as UTF-8 and not empty")),
         _ if OfficerOffer::from_bytes(bytes).is_ok() => PartKind::OFFICER_OFFER,
         _ if parse_offer(bytes).is_some() => PartKind::ROOT_OFFER,
         _ if parse_handover(bytes).is_some() => PartKind::ROOT_HANDOVER,

@@ -78,7 +78,7 @@ impl OfficerSteps<'_> {
             review.lines.iter().for_each(|line| eprintln!("{line}"));
             let name = open.applicant.name();
             if !review.is_fit {
-                self.done.push(format!("Not approved: {name} fails a check."));
+                self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
             } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
                 let approval =
                     request::sign(self.holder, &self.state.chain, &open.applicant, OfficerDecision::approval())?;

@@ -63,6 +63,17 @@ fn request_tls_key(hub: &Hub, next: &KeyName) -> RenewalRequest {
 }
 
 #[test]
+fn a_plan_may_have_an_upper_case_extension_but_must_be_utf8() {
+    let machines = Machines::start();
+    let path = machines.consortium.path("WINDOWS.TOML");
+    let command = "init ../WINDOWS.TOML --role officer-2 --key-files --desk manual";
+    fs::write(&path, b"name = '\xd6sterreich'").unwrap();
+    assert!(machines.expect("officer-2", command, 2).1.contains("UTF-8"));
+    fs::copy(machines.consortium.path("plan.toml"), &path).unwrap();
+    machines.expect("officer-2", command, 0);
+}
+
+#[test]
 fn each_task_takes_the_documented_number_of_commands_and_files() {
     let mut machines = Machines::founded();
     assert_eq!(machines.take_counts(), (9, 8), "found");

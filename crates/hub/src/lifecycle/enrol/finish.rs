@@ -135,7 +135,10 @@ fn verify(
     let consortium = data_dir.consortium()?;
     let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
-    let packet = Packet::has_header(bundle).then(|| Packet::from_bytes(bundle)).transpose()?;
+    let packet = Packet::has_header(bundle)
+        .then(|| Packet::from_bytes(bundle))
+        .transpose()
+        .map_err(|_| EnrolError::DamagedPacket)?;
     let welcome = WelcomeBundle::from_bytes(match &packet {
         Some(packet) => packet.welcome(&me).ok_or(EnrolError::NotInPacket)?,
         None => bundle,

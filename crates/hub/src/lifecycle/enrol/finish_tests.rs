@@ -183,6 +183,10 @@ fn a_packet_needs_a_welcome_for_this_hub() {
     let mut packet = Packet::default();
     packet.insert(PartKind::WELCOME, WelcomeBundle { hub: HubId([9; 16]), ..welcome.clone() }.to_bytes());
     assert!(matches!(read(&packet), Err(EnrolError::NotInPacket)));
+    let mut truncated = packet.to_bytes();
+    truncated.pop();
+    let result = finish(&scene.data_dir, &scene.keys, &truncated, LATER, WelcomePurpose::Enrolment);
+    assert!(matches!(result, Err(EnrolError::DamagedPacket)));
     packet.insert(PartKind::WELCOME, welcome.to_bytes());
     assert_eq!(read(&packet).unwrap().version(), RosterVersion(1));
 }

@@ -64,6 +64,9 @@ pub enum EnrolError {
     /// The packet has no welcome bundle for this hub.
     #[error("the packet has no certificate for this hub")]
     NotInPacket,
+    /// The packet cannot be decoded.
+    #[error("the packet is damaged or incomplete")]
+    DamagedPacket,
     /// A recovery file has another key than the roster or the request.
     #[error("the file has the recovery key {found}, but this hub's is {expected}")]
     OtherRecoveryKey {
@@ -137,6 +140,7 @@ impl EnrolError {
                 Some("ask the officers for the welcome file that answers this hub's newest request")
             }
             Self::NotActive(_) | Self::Expired(_) => Some("ask the officers for a welcome file with the newest roster"),
+            Self::DamagedPacket => Some("ask the sender for the file again"),
             Self::NotInPacket => Some("ask the issuing CA for the packet that its `cresset-pki continue` writes"),
             Self::OtherRecoveryKey { .. } => {
                 Some("this file cannot recover the hub; find the one that was written with the hub's request")
