@@ -115,6 +115,23 @@ impl Queues {
         self.outbox(hub.as_bytes(), limit)
     }
 
+    /// Like [`Self::deliveries_to`], from the number `first` on.
+    pub fn deliveries_from(
+        &self,
+        hub: &HubId,
+        first: QueueNumber,
+        limit: usize,
+    ) -> Result<Vec<(QueueNumber, Delivery)>> {
+        let start = outbox_key(hub, first.0);
+        let rows = self.db.scan(Cf::Outbox, hub.as_bytes(), Some(start.as_ref())).take(limit);
+        rows.map(|row| decode_numbered(Cf::Outbox, row?, QueueNumber)).collect()
+    }
+
+    /// Counts up to `limit` deliveries, without keeping them in memory.
+    pub fn delivery_count(&self, limit: usize) -> Result<u64> {
+        self.db.scan(Cf::Outbox, &[], None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+    }
+
     /// All deliveries, by hub, at most `limit`.
     pub fn deliveries(&self, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
         self.outbox(&[], limit)

@@ -1,16 +1,55 @@
 //! What the entries of the outbox stand for.
 
 use cresset_protocol::envelope::header_digest_of_wire;
-use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
-use cresset_provenance::queues::Delivery;
+use cresset_provenance::queues::{Delivery, QueueNumber};
 
 use super::LocalLog;
 
 /// The next try of a permanently refused delivery. It stays visible, and is retried only when its recipient reconnects.
 pub(crate) const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
+
+const ENTRIES_PER_PAGE: usize = 64;
+
+/// Which entries for one hub carry objects. An absent hub that keeps our backups gains 144 others a day, which are read only once.
+#[derive(Default)]
+pub(crate) struct OutboxIndex {
+    /// The first number that has not been examined. Numbers ascend with the log.
+    next: u64,
+    with_object: Vec<u64>,
+}
+
+impl OutboxIndex {
+    /// The hub's unacknowledged deliveries of objects.
+    pub(crate) fn objects(&mut self, local: &LocalLog, hub: &HubId) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
+        let queues = &local.store.queues;
+        let mut objects = Vec::new();
+        let mut with_object = Vec::new();
+        let mut examine = |(number, delivery): (QueueNumber, Delivery)| -> Result<(), StoreError> {
+            if let Some(object) = object_of(local, &delivery)? {
+                with_object.push(number.0);
+                objects.push((object, delivery));
+            }
+            Ok(())
+        };
+        for &known in &self.with_object {
+            let entries = queues.deliveries_from(hub, QueueNumber(known), 1)?;
+            entries.into_iter().filter(|(number, _)| number.0 == known).try_for_each(&mut examine)?;
+        }
+        let mut next = self.next;
+        loop {
+            let page = queues.deliveries_from(hub, QueueNumber(next), ENTRIES_PER_PAGE)?;
+            let Some((last, _)) = page.last() else { break };
+            next = last.0 + 1;
+            page.into_iter().try_for_each(&mut examine)?;
+        }
+        *self = Self { next, with_object };
+        Ok(objects)
+    }
+}
 
 /// The leaf that binds a header: in the log that this hub writes, or in a generation before.
 pub(crate) fn find_leaf(local: &LocalLog, index: LeafIndex, header: &[u8]) -> Option<(LogId, Leaf, HeaderDigest)> {
@@ -23,7 +62,7 @@ pub(crate) fn find_leaf(local: &LocalLog, index: LeafIndex, header: &[u8]) -> Op
 }
 
 /// The object that a delivery carries; `None` for backups, contact cards and destroyed content.
-pub(crate) fn object_of(local: &LocalLog, delivery: &Delivery) -> Result<Option<ObjectUuid>, StoreError> {
+fn object_of(local: &LocalLog, delivery: &Delivery) -> Result<Option<ObjectUuid>, StoreError> {
     let Some(index) = delivery.index else { return Ok(None) };
     let Some((log, _, digest)) = find_leaf(local, index, &delivery.body) else { return Ok(None) };
     if local.store.envelopes.is_erased(&digest)? {

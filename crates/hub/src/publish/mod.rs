@@ -162,8 +162,7 @@ pub struct Publisher {
     /// What must not be published again.
     pub suppressions: Arc<SuppressionService>,
     pub(crate) network: NetworkHandle,
-    /// Outbox entries that are known to carry no object, so that months of backups are looked up only once.
-    pub(crate) deliveries_without_object: Mutex<BTreeSet<(HubId, u64)>>,
+    pub(crate) outbox_indexes: Mutex<BTreeMap<HubId, crate::log::outbox::OutboxIndex>>,
     /// Blocks releases until the first roster is confirmed.
     pub first_contact: FirstContactCheck,
     /// Content detectors that run before the policy decision.

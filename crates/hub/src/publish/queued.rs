@@ -11,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::{PlannedPublish, Publisher};
 use crate::log::outbox;
 
-/// How many entries of the outbox are examined for each hub. An absent hub that keeps our backups gains 144 a day.
-const DELIVERIES_MAX: usize = 100_000;
 /// Failed attempts that are normal, because a delivery can overtake its leaf.
 const USUAL_ATTEMPTS: u32 = 3;
 
@@ -80,16 +78,16 @@ impl Publisher {
         let connected = self.connected_hubs();
         let snapshot = self.membership.snapshot();
         let mut waiting = BTreeMap::new();
-        let mut without_object = self.deliveries_without_object.lock();
-        let known = std::mem::take(&mut *without_object);
+        let mut indexes = self.outbox_indexes.lock();
+        // Until the signing gate opens, recovery may cut the log and renumber its deliveries.
+        let is_numbering_stable = self.log.writer.status().gate_open;
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            for (number, delivery) in self.store.queues.deliveries_to(&hub.id, DELIVERIES_MAX)? {
-                let key = (hub.id, number.0);
-                let object = if known.contains(&key) { None } else { outbox::object_of(&self.log, &delivery)? };
-                let Some(object) = object else {
-                    without_object.insert(key);
-                    continue;
-                };
+            let mut index = indexes.remove(&hub.id).filter(|_| is_numbering_stable).unwrap_or_default();
+            let deliveries = index.objects(&self.log, &hub.id)?;
+            if is_numbering_stable {
+                indexes.insert(hub.id, index);
+            }
+            for (object, delivery) in deliveries {
                 let reason = if !connected.contains(&hub.id) {
                     QueueReason::NotConnected
                 } else if delivery.next_try == outbox::NEVER || delivery.attempts > USUAL_ATTEMPTS {

@@ -328,7 +328,7 @@ impl HubServices {
             unread_text: config.publish.unread_text,
             retention_classes: config.publish.retention.clone(),
             holds: Default::default(),
-            deliveries_without_object: Default::default(),
+            outbox_indexes: Default::default(),
             under_way: Default::default(),
             related: Default::default(),
         });

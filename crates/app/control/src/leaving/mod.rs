@@ -127,7 +127,7 @@ impl DepartureService {
             contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
             audience_keys: held.audience_keys,
             encryption_keys: self.log.membership.encryption_keys().len() as u64,
-            deliveries: self.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
+            deliveries: self.store.queues.delivery_count(COUNTED_MAX)?,
             trouble: self.log.leaving.trouble(),
             closed: closed.map(|index| self.closed(index)).transpose()?,
         })

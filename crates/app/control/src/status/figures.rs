@@ -119,7 +119,7 @@ impl StatusService {
             peers: others.map(|hub| (hub.domain.clone(), connected.contains(&hub.id), mirrored(hub))).collect(),
             standings: standings.collect(),
             writer_outstanding: writer.outstanding as u64,
-            outbox: self.store.queues.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
+            outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
             received: self.ingest.received.load(Ordering::Relaxed),

@@ -172,7 +172,7 @@ impl StatusService {
         let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
         let waiting = cresset_hub::review::waiting(&self.review)?;
         let objects = self.store.objects.object_count(COUNTED_MAX)?;
-        let outbox = self.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
+        let outbox = self.store.queues.delivery_count(COUNTED_MAX)?;
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
         let deferred = self.deferred();
         let queued = self.queued()?;

@@ -14,6 +14,11 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
         let text = publish_text(&publish(&hub.control, event(1_700_000_000, "tlp:red", 3), line).await);
         assert!(text.contains(&format!("It {verb} {QUEUED}.")), "{text}");
     }
+    // Entries without an object fill more than the first page of the outbox.
+    for (_, mut filler) in hub.services.store.queues.deliveries(100).unwrap().into_iter().cycle().take(200) {
+        filler.index = None;
+        hub.services.store.queues.put_delivery(&filler).unwrap();
+    }
     let hub = hub.restart().await;
     let shown = objects::text::object(&hub.control.objects.object(EVENT, Default::default()).await.unwrap());
     assert!(shown.contains(&format!("NOT DELIVERED: {QUEUED}")), "{shown}");
@@ -22,11 +27,15 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
     assert!(warnings.contains("EE ee.hub.example is not connected"), "{warnings}");
 
     let queues = &hub.services.store.queues;
-    for (number, delivery) in queues.deliveries(100).unwrap() {
+    for (number, delivery) in queues.deliveries(1_000).unwrap() {
         queues.finish_delivery(&delivery.to, number).unwrap();
     }
     assert!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.is_empty());
     assert!(publish(&hub.control, event(1_700_000_000, "tlp:red", 3), "--to LU --hold 0").await.queued.is_empty());
+
+    // A new entry is found after the earlier ones were examined.
+    publish(&hub.control, event(1_700_000_100, "tlp:red", 3), "--to LU --hold 0").await;
+    assert_eq!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
