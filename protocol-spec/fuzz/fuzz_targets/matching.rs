@@ -17,7 +17,8 @@ fuzz_target!(|data: &[u8]| {
     }
     // Mutation alone rarely reaches a list of the right length, so the input also replaces one field of a valid message.
     let [kind, field, token @ ..] = data else { return };
-    let (id, elements) = (ObjectUuid([7; 16]), vec![[1; 32]; 16]);
+    let id = ObjectUuid([7; 16]);
+    let elements = vec![[1; 32]; 16];
     let body = match kind % 3 {
         0 => MatchBody::Offer { per_day: 1, needs_approval: false, tags: vec![0; 1_024] },
         1 => MatchBody::Query { elements },

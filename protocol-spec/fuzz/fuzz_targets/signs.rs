@@ -18,7 +18,8 @@ fuzz_target!(|data: &[u8]| {
     let formats = Formats::default();
     let Some(format) = formats.recognise(data) else { return };
     for mut parsed in format.parse_all(data).unwrap_or_default() {
-        let (fields, marking) = (parsed.object.units.values(), parsed.object.marking.clone());
+        let fields = parsed.object.units.values();
+        let marking = parsed.object.marking.clone();
         if signs::restrict(format, &mut parsed, &BTreeMap::new()).is_ok() {
             assert_eq!(parsed.object.units.values(), fields);
             assert!(parsed.object.marking.at_least_as_strict_as(&marking));

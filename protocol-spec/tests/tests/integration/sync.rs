@@ -55,7 +55,8 @@ fn announcement() -> Announcement {
 
 #[test]
 fn every_value_of_the_example_is_in_the_chapter() {
-    let (announcement, bytes) = (announcement(), announcement().to_bytes());
+    let bytes = announcement().to_bytes();
+    let announcement = announcement();
     let note = announcement.note.as_bytes();
     let at = bytes.windows(note.len()).position(|window| window == note).unwrap();
     let message_id = sha256(&bytes);

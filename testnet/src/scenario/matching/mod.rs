@@ -163,7 +163,8 @@ impl MatchingScenario<'_> {
         austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
         self.hubs.network.wait(ESTONIA, "the revealed value", DEADLINE, |hub| {
             let list: Value = hub.ask(&["match", "list"])?;
-            let (revealed, holding) = (&list["revealed"][0], &list["revealed"][0]["holding"]);
+            let revealed = &list["revealed"][0];
+            let holding = &revealed["holding"];
             let is_shown = holding["value"] == HELD && holding["objects"][0]["uuid"] == object;
             ensure!(is_shown && revealed["from"]["country"] == "AT", "its inbox has {revealed}");
             Ok(Some(()))

@@ -144,7 +144,8 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
         health.push((cause, status.failing_since, status.last_success));
     }
     let failing = |cause: &str| (cause.to_owned(), Some(1_000), None);
-    let (new, working) = ((String::new(), None, None), (String::new(), None, Some(1_000)));
+    let new = (String::new(), None, None);
+    let working = (String::new(), None, Some(1_000));
     assert_eq!(health, [new, failing("refused"), failing("refused"), failing("internal error"), working]);
     // The last step never ends by itself.
     stop.cancel();
