@@ -1,7 +1,6 @@
 //! One HTTP/1.1 request over a stream that is already connected.
 
-use http_body_util::BodyExt;
-use http_body_util::{Full, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;

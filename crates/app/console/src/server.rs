@@ -46,7 +46,6 @@ pub fn check(config: &ConsoleConfig, directory: &Path, domain: &str, now: UnixSe
     bind(&ConsoleConfig { listen, ..config.clone() }, directory, domain, now).map(drop)
 }
 
-/// Serves until `stop` is cancelled.
 pub(crate) async fn serve(listener: Listener, routes: Router, stop: CancellationToken) {
     let handle = axum_server::Handle::new();
     let stopping = async {

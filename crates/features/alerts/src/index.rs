@@ -126,7 +126,6 @@ impl AlertIndex {
         self.messages_about(&alert.id()).filter(counts).min_by_key(|row| row.at)
     }
 
-    /// Returns the earliest deadline of an open alert after `now`.
     pub(crate) fn next_deadline(&self, now: u64) -> Option<u64> {
         let open = self.alerts.values().filter(|row| !row.cleared);
         open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()

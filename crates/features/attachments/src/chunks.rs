@@ -45,7 +45,6 @@ impl ChunkLayout {
         self.size.min(u64::from(count) * CHUNK_BYTES)
     }
 
-    /// Plaintext bytes in chunk `number`.
     pub(crate) fn plain_bytes(self, number: u32) -> usize {
         (self.bytes_before(number.saturating_add(1)) - self.bytes_before(number)) as usize
     }
@@ -89,7 +88,6 @@ pub(crate) fn buffer() -> Vec<u8> {
 /// The position of a ciphertext in the content, which is authenticated as AAD.
 #[derive(Clone, Copy)]
 pub(crate) enum ChunkPosition {
-    /// The chunk with this number.
     Chunk(u32),
     /// A part of an incomplete chunk, which begins at this offset of the content.
     Fragment(u64),

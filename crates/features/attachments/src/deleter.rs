@@ -14,7 +14,6 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::file;
 
-/// Bytes freed per step.
 const STEP_BYTES: u64 = 4 << 20;
 /// Maximum number of files queued for gradual truncation. Further files are freed at once.
 const FILES_MAX: usize = 64;

@@ -30,7 +30,6 @@ pub(crate) enum FileStage {
     Partial,
     /// A complete copy fetched from another hub. It may be evicted and fetched again.
     Copy,
-    /// Being uploaded.
     Upload,
     /// Added at this hub.
     Own,
@@ -121,7 +120,6 @@ impl FileEntry {
 
 type FileIndex = BTreeMap<ObjectUuid, FileEntry>;
 
-/// A callback that returns whether an attachment is under a legal hold.
 pub(crate) type LegalHoldCheck<'a> = &'a dyn Fn(&ObjectUuid) -> Result<bool, ServiceError>;
 
 /// The attachment directory. Only the hub's writer process uses it.
@@ -247,7 +245,6 @@ impl AttachmentDirectory {
         })
     }
 
-    /// Fails if the disk has less than `free_bytes_min` free.
     pub(crate) fn check_margin(&self) -> io::Result<()> {
         if self.shortfall(0)? == 0 {
             return Ok(());

@@ -74,10 +74,8 @@ impl OpenedAttachment {
             Err(error) if !is_damage(&error) => return Err(self.context.directory.error(error)),
             chunk => chunk.unwrap_or_default(),
         };
-        match self.cipher.open(ChunkPosition::Chunk(number), &mut chunk) {
-            Some(content) => Ok(Bytes::from(chunk).slice(content)),
-            None => Err(self.fault(number)),
-        }
+        let content = self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(|| self.fault(number))?;
+        Ok(Bytes::from(chunk).slice(content))
     }
 
     /// Builds the error for a chunk that fails to decrypt, distinguishing bad encryption at the origin from local disk damage.

@@ -56,7 +56,6 @@ impl AttachmentMaintenance {
         }
     }
 
-    /// Runs periodic maintenance until dropped.
     pub(crate) async fn run_periodic_maintenance(self: Arc<Self>) {
         for period in (0..PERIODS_PER_SWEEP).cycle() {
             if let Err(error) = block_in_place(|| self.tidy(period == 0)) {

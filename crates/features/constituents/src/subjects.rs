@@ -59,7 +59,6 @@ struct IndexedHost {
     report: usize,
 }
 
-/// The details that one unit reports about its hosts.
 #[derive(Clone, Default)]
 struct HostReport {
     is_victim: bool,

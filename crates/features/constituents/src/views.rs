@@ -37,8 +37,7 @@ impl<'a> ObjectViewCache<'a> {
     pub(crate) fn new(access: &'a AccessService, handle: &'a ObjectHandle, is_current: bool) -> Self {
         let by_client = HashMap::new();
         let subjects = HashMap::new();
-        let products = HashMap::new();
-        Self { access, handle, is_current, by_client, subjects, products, alive: Arc::default() }
+        Self { access, handle, is_current, by_client, subjects, products: HashMap::new(), alive: Arc::default() }
     }
 
     /// Returns the hosts and products that policy shows to `who`, before asset filtering.

@@ -14,7 +14,6 @@ use crate::page::DeferredIndicator;
 const NAME_BYTES_MAX: usize = 64;
 const PER_ACCOUNT_MAX: usize = 32;
 
-/// How far a consumer has read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConsumerProgress {
     /// The start cursor and event count of the last page sent.

@@ -132,9 +132,8 @@ pub(crate) async fn post(
 
 impl EventIntake {
     pub(crate) fn new(context: &GatewayContext, spool: Arc<Spool>) -> Self {
-        let hub = context.hub.clone();
         let suppressions = context.publisher.suppressions.clone();
-        Self { hub, suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
+        Self { hub: context.hub.clone(), suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
     fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<SubmitEventsResponse, HttpError> {

@@ -16,7 +16,6 @@ use cresset_protocol::ids::ObjectUuid;
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise);
 /// A page ends once it reaches this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
-/// Maximum number of objects opened for one page.
 const PAGE_OBJECTS_MAX: usize = 5_000;
 
 /// A position in the event stream. Clients see its string form as the cursor.

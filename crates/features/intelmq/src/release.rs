@@ -109,9 +109,8 @@ impl SpoolPublisher {
                 result => return result,
             }
         }
-        let object = seal.uuid;
         let version = ObjectVersion(seal.time.0);
-        let new = NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object, version, title: batch.title() };
+        let new = NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object: seal.uuid, version, title: batch.title() };
         block_in_place(|| self.context.submissions.submit(&account, new, Arc::unwrap_or_clone(document))).map(drop)
     }
 

@@ -123,8 +123,7 @@ impl MatchingService {
         };
         let id = query.id.clone();
         let from = self.name_of(&query.hub);
-        let by = query.by.clone();
-        ReceivedQuery { id, from, at: query.at, size: query.size, state, detail, by }
+        ReceivedQuery { id, from, at: query.at, size: query.size, state, detail, by: query.by.clone() }
     }
 
     fn reply_to(

@@ -18,7 +18,6 @@ pub(crate) const KEPT_S: u64 = 30 * DAY_S;
 pub(crate) type RecordChange = (String, Option<Vec<u8>>);
 
 pub(crate) trait Record: Serialize + DeserializeOwned {
-    /// The name prefix of all rows of this type.
     const PREFIX: &'static str;
 
     /// The row's unique name within its type.
@@ -118,7 +117,6 @@ pub(crate) enum QueryDecision {
     Refused(String),
 }
 
-/// One hub's quota usage on one day.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct QuotaUsage {
     /// Days since 1970.
@@ -185,7 +183,6 @@ impl MatchRecordStore {
         self.0.get(&format!("{}{name}", R::PREFIX))?.as_deref().map(decode).transpose()
     }
 
-    /// Returns the records whose names start with `beginning`.
     pub(crate) fn all<R: Record>(&self, beginning: &str) -> Result<Vec<R>, ServiceError> {
         let rows = self.0.range(&format!("{}{beginning}", R::PREFIX), "", usize::MAX)?;
         rows.iter().map(|(_, row)| decode(row)).collect()

@@ -79,7 +79,9 @@ impl MatchingService {
         let value_view = |(position, value): (usize, &QueriedValue)| {
             let having = holders.iter().filter(|(_, _, outcome)| matches_of(outcome).binary_search(&position).is_ok());
             let hubs = Vec::from_iter(having.map(|(name, _, _)| name.clone()));
-            let (value, kind, verdict) = (value.text.clone(), value.kind.clone(), verdict(asked, !hubs.is_empty()));
+            let kind = value.kind.clone();
+            let verdict = verdict(asked, !hubs.is_empty());
+            let value = value.text.clone();
             ValueView { value, kind, verdict, hubs }
         };
         let values: Vec<ValueView> = question.values.iter().enumerate().map(value_view).collect();

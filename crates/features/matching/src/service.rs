@@ -68,7 +68,6 @@ pub struct MatchingService {
 #[derive(Default)]
 pub(crate) struct MatchableCandidates {
     pub(crate) ids: BTreeSet<ObjectUuid>,
-    /// The time of the last scan.
     pub(crate) scanned: Option<u64>,
 }
 

@@ -25,7 +25,6 @@ const VALUES_MAX: usize = 200;
 /// A result; `None` if the object that was asked about is absent or hidden.
 pub(crate) type McpToolResult = Result<Option<Value>, AnalysisError>;
 
-/// A read-only MCP tool.
 pub(crate) struct McpTool {
     pub(crate) name: &'static str,
     title: &'static str,

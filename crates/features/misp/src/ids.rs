@@ -74,7 +74,6 @@ impl NumericIds {
     }
 }
 
-/// Parses a JSON field that holds a hyphenated UUID.
 pub(crate) fn uuid_in(value: Option<&Value>) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
 }

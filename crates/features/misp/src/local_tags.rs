@@ -12,7 +12,6 @@ use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
 const FILE: &str = "local-tags.cbor";
-/// Maximum tags per organisation and event.
 const TAGS_PER_EVENT_MAX: usize = 32;
 /// Maximum tagged events per organisation.
 const EVENTS_MAX: usize = 20_000;

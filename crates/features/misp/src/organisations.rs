@@ -5,7 +5,6 @@ use cresset_gateway::accounts::Account;
 use cresset_interop::misp::server::{Organisation, portable_uuid};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-/// The organisation that hosts this server.
 pub(crate) fn host(hub: &HubInfo) -> Organisation {
     Organisation { uuid: hub_uuid(&hub.id()), name: hub.name() }
 }

@@ -30,7 +30,6 @@ pub struct ChannelStatus {
     /// The subscribed topics.
     pub topics: Vec<NotificationTopic>,
     /// The lowest severity of alerts.
-    #[serde(default)]
     pub severity: Option<Severity>,
     /// The sectors of alerts; empty for all.
     #[serde(default)]
@@ -39,7 +38,6 @@ pub struct ChannelStatus {
     #[serde(default)]
     pub watched: usize,
     /// Who replaced the configured subscription, if anybody did.
-    #[serde(default)]
     pub changed: Option<SubscriptionChange>,
     /// The strictest TLP label whose content the channel may carry.
     pub ceiling: String,

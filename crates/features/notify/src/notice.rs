@@ -14,7 +14,6 @@ pub(crate) struct Notice {
     pub(crate) hub: String,
     /// The id of the alert or message.
     pub(crate) id: Option<String>,
-    /// The TLP label of the reported content.
     pub(crate) tlp: Tlp,
     pub(crate) is_exercise: bool,
     /// Whether the content is left out, because it is above the channel's ceiling.

@@ -35,7 +35,6 @@ pub(crate) struct OutboxEntry {
     /// The delivery id. It is the same in every attempt, so that receivers can deduplicate.
     pub(crate) delivery: String,
     pub(crate) item: OutboxItem,
-    /// The recipients that have accepted the message.
     pub(crate) accepted: Vec<String>,
 }
 

@@ -29,7 +29,6 @@ pub(crate) struct ChannelSources {
     pub(crate) concerns: ConcernService,
     pub(crate) conditions: Arc<dyn ConditionSource>,
     watched: Vec<String>,
-    /// The search terms for each watched value.
     pub(crate) terms: Vec<Vec<SearchTerm>>,
     principal: Principal,
     /// Readers stop scanning when this is dropped.

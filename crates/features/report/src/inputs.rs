@@ -31,7 +31,6 @@ pub(crate) struct ReportObjectReader<'a> {
     pub(crate) now: u64,
 }
 
-/// The part of an object that the audience may see.
 pub(crate) struct AudienceFilteredObject<'a> {
     pub(crate) view: VerifiedView,
     pub(crate) schema: &'a dyn Schema,

@@ -40,7 +40,6 @@ pub(crate) struct ValidatedReportRequest {
     pub(crate) last_day: u64,
     pub(crate) audience: ReportAudience,
     pub(crate) assessment: String,
-    /// The minimum TLP label of the report.
     pub(crate) label: Tlp,
 }
 

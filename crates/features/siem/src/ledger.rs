@@ -38,7 +38,6 @@ pub(crate) struct StreamProgress {
     pub(crate) purge: PurgeSchedule,
 }
 
-/// The delivery state of one object at the target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ObjectDeliveryState {

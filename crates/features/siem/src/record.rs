@@ -24,7 +24,6 @@ pub(crate) struct SiemRecord {
 
 pub(crate) struct SiemIndicator {
     pub(crate) value: Observable,
-    /// The MISP attribute type.
     pub(crate) type_name: String,
     pub(crate) tlp: Tlp,
     /// The publishing hub, unless it must stay anonymous.

@@ -48,7 +48,6 @@ pub struct StreamStatus {
     pub mapping: Option<String>,
 }
 
-/// Stream status shared by the stream, the connector runner and the gateway.
 #[derive(Clone)]
 pub(crate) struct SharedStreamStatus {
     pub(crate) handle: ConnectorHandle,

@@ -28,7 +28,6 @@ const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
 /// Placeholder country for an unverified origin. ISO 3166 never assigns this code.
 const UNKNOWN_COUNTRY: &str = "ZZ";
 
-/// Why an origin is not verified.
 #[derive(Debug, Error)]
 pub(crate) enum OriginVerificationError {
     #[error("the roster does not list the publishing hub as the importer for consortium {0}")]

@@ -171,7 +171,6 @@ impl CatalogSummary {
         [&[SUMMARY_VERSION], codec::encode(self).as_slice(), trailer].concat()
     }
 
-    /// Decodes the `verified` argument of [`Self::to_bytes`].
     pub(super) fn verified(bytes: &[u8]) -> Option<VerificationRecord> {
         let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
         decoder.skip().ok()?;

@@ -31,7 +31,6 @@ struct ImportIdentity {
     is_repeat: bool,
 }
 
-/// An object that is to be published.
 struct PendingImport {
     place: usize,
     /// The store update to apply before publishing.

@@ -17,9 +17,8 @@ use cresset_provenance::restored::OWN_LOG_LOST as LOST;
 use cresset_provenance::{Store, StoreError};
 use thiserror::Error;
 
-use super::LifecycleService;
+use super::{LifecycleService, own_envelopes};
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
-use crate::lifecycle::own_envelopes;
 use crate::log::erasures;
 use crate::log::status::LogStatus;
 use crate::policy;

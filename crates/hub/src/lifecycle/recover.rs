@@ -14,8 +14,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::StoreError;
 use serde::Serialize;
 
-use super::LifecycleService;
-use crate::lifecycle::own_envelopes;
+use super::{LifecycleService, own_envelopes};
 use crate::log::status::{self, RecoveredEnvelopeCounts};
 use crate::log::{erasures, opening_backup};
 use crate::policy::PolicyError;

@@ -64,7 +64,6 @@ impl LoggedPolicyChange {
     }
 }
 
-/// The cached changes in a prefix of the log.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct CachedPolicyHistory {

@@ -20,7 +20,6 @@ pub(crate) enum UnitEdit {
     Keep,
     /// Remove the unit and everything nested in it.
     Remove,
-    /// Replace the unit's fields with these.
     Replace(Vec<Attribute>),
 }
 

@@ -18,9 +18,8 @@ use cresset_provenance::objects::ObjectRecord;
 use crate::catalog::ownership::own_versions;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::Publisher;
 use crate::publish::eraser::UnitEdit;
-use crate::publish::revise;
+use crate::publish::{Publisher, revise};
 use crate::review::{self, ReviewQueueCase};
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withdrawals};
 

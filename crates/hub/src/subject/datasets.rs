@@ -37,7 +37,6 @@ impl DataSubjectService {
         Ok(object.map_or(Ok(None), |uuid| self.withdrawals.legal_hold(&uuid))?.is_some())
     }
 
-    /// Visits the erasable items that contain the value.
     pub(super) fn search_datasets(
         &self,
         needle: &SubjectValueMatcher,

@@ -27,7 +27,6 @@ pub struct SubjectFindRequest {
     #[serde(default)]
     pub rest: RemainderAction,
     /// `next` of the previous response.
-    #[serde(default)]
     pub from: Option<String>,
 }
 
@@ -167,7 +166,6 @@ pub struct ErasedObject {
     #[serde(default)]
     pub shared_with: BTreeSet<String>,
     /// Why the new version was released to no hub.
-    #[serde(default)]
     pub not_released: Option<String>,
     /// Whether parts of it wait for review.
     #[serde(default)]

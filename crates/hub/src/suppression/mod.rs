@@ -122,7 +122,6 @@ impl SuppressionService {
         self.allow(&name_of_object(object))
     }
 
-    /// Whether an operator allowed the content of a withdrawn version.
     pub(crate) fn is_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
         let name = name_of_version(object, version);
         self.list.read().get(&name).is_some_and(|entry| entry.content == SuppressedContent::Allowed)

@@ -22,7 +22,6 @@ const ATTACHMENT_CHARS_MIN: usize = 16;
 /// Tokens after a mailbox in which the extension of a file name is looked for.
 const TAIL_TOKENS_MAX: usize = 32;
 
-/// One way to write a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) struct ValueSpelling {
     /// The digest of all its tokens.
@@ -37,7 +36,6 @@ pub(super) struct ValueSpelling {
     context: SpellingContext,
 }
 
-/// The contexts in which a spelling counts as a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 enum SpellingContext {
@@ -46,7 +44,6 @@ enum SpellingContext {
     /// Anywhere except inside a longer e-mail address.
     #[n(1)]
     Mailbox,
-    /// Only in the name of a file.
     #[n(2)]
     FileName,
 }
@@ -129,7 +126,6 @@ impl SubjectValueMatcher {
         unit.attributes.iter().any(|field| self.is_in_field(field))
     }
 
-    /// Whether a field's name or content contains a value.
     pub(crate) fn is_in_field(&self, field: &Attribute) -> bool {
         self.is_in_path(field) || text(field).is_some_and(|text| self.is_in_content(&text))
     }

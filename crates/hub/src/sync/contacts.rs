@@ -46,7 +46,6 @@ const HUBS_PER_ENVELOPE: usize = 16;
 #[derive(Clone, Default, Encode, Decode)]
 #[cbor(map)]
 struct ContactCardDeliveryState {
-    /// When the contact card was issued.
     #[n(0)]
     issued: UnixSeconds,
     #[n(1)]

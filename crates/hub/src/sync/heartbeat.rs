@@ -23,11 +23,10 @@ use cresset_provenance::{NewLeaf, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::Replicator;
+use super::{Replicator, gate};
 use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::records::record;
-use crate::sync::gate;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Random delay of heartbeat leaves. Two nodes with the same keys would otherwise sign the same size in the same

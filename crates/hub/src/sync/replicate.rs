@@ -21,11 +21,10 @@ use cresset_provenance::StoreError;
 use cresset_provenance::logs::peers::HeadObservation;
 use tokio::sync::mpsc;
 
-use super::{ReplicationStatus, Replicator};
+use super::{ReplicationStatus, Replicator, SeenCheckpoint, evidence, gate, heads};
 use crate::log::relay::may_fetch;
 use crate::sync::lanes::FetchLanes;
 use crate::sync::roster_push::PushTask;
-use crate::sync::{SeenCheckpoint, evidence, gate, heads};
 
 const RESULTS_WAITING_MAX: usize = 256;
 const BAD_GENESIS: &str = "genesis leaf of a mirror";

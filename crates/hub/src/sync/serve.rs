@@ -12,10 +12,9 @@ use cresset_protocol::limits::PACKAGE_LEAVES;
 use cresset_protocol::log::package::Package;
 use cresset_provenance::StoreError;
 
-use super::Replicator;
+use super::{Replicator, deliver, heads};
 use crate::log::relay::{may_have, owns};
 use crate::membership::portions::portions;
-use crate::sync::{deliver, heads};
 use crate::{policy, withdrawal};
 
 /// The server for peers. Its service is attached after the network has started, since the service holds the network

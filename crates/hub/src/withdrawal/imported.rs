@@ -64,7 +64,8 @@ impl Withdrawals {
 /// Drops the withdrawn copies that another hub's re-imported view replaces. Returns `false` without changes if an earlier
 /// withdrawal in the log may still be unapplied. The caller must hold the ingest lock.
 pub(crate) fn drop_reimported_copies(store: &Store, new: &ObjectRecord) -> Result<bool, StoreError> {
-    let (new, origin) = (new.object, new.origin);
+    let origin = new.origin;
+    let new = new.object;
     let mut others = accepted_versions(store, &new.uuid)?;
     others.retain(|record| record.origin == origin && record.object.version == new.version && record.object != new);
     if others.is_empty() {

@@ -141,9 +141,8 @@ impl HttpError {
 
     pub(crate) fn render(&self, path: &str) -> Response {
         let message = || self.message.clone();
-        let url = path.to_owned();
         let fields = self.fields.clone();
-        let body = ErrorBody { name: message(), message: message(), errors: message(), url, fields };
+        let body = ErrorBody { name: message(), message: message(), errors: message(), url: path.to_owned(), fields };
         let mut response = (self.status, Json(body)).into_response();
         response.headers_mut().extend(self.headers.iter().cloned());
         response

@@ -134,7 +134,6 @@ fn schema_of<'a>(body: &'a RequestBody, components: &'a Components) -> Option<&'
     }
 }
 
-/// Derives a unique operation id from the method and path.
 fn operation_id(method: &str, path: &str) -> String {
     let text = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     std::iter::once(method).chain(text).collect::<Vec<_>>().join("_")

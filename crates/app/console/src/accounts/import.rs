@@ -35,7 +35,6 @@ struct ImportPage {
     form: FormFields,
     /// How many accounts the previous import created and updated.
     done: Option<(u64, u64)>,
-    /// The ticket for downloading the generated keys.
     keys: Option<String>,
 }
 

@@ -16,7 +16,6 @@ use cresset_ui::{EuropeMap, StatusTone};
 
 const EXCERPT_CHARS: usize = 140;
 
-/// Display helpers for alerts in templates.
 pub(crate) trait ShowAlert {
     fn path(&self) -> String;
     /// The title, or a placeholder if the alert is unopened TLP:RED or policy withheld the title.
@@ -25,7 +24,6 @@ pub(crate) trait ShowAlert {
     fn tone(&self) -> StatusTone;
     /// Sender, kind and sectors.
     fn summary(&self) -> String;
-    /// The alert's status at this hub.
     fn state(&self) -> (StatusTone, &'static str);
     fn awaits_acknowledgement(&self) -> bool;
 }
@@ -79,9 +77,7 @@ impl ShowAlert for AlertEntry {
     }
 }
 
-/// Display helpers for messages in templates.
 pub(crate) trait ShowMessage {
-    /// The URL path of the message's thread.
     fn path(&self) -> String;
     fn kind_name(&self) -> &'static str;
     fn excerpt(&self) -> String;

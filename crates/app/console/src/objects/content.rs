@@ -26,7 +26,6 @@ const INDICATORS_PER_PAGE: usize = 50;
 const VULNERABILITIES_PER_PAGE: usize = 10;
 const RULES_PER_PAGE: usize = 10;
 
-/// How an object is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ObjectPageKind {
     Report,
@@ -78,7 +77,6 @@ impl Memo for ObjectOverview {
 }
 
 impl ObjectPageKind {
-    /// Returns the kind and display name for a media type.
     pub(super) fn of(media_type: &str) -> (Self, &'static str) {
         match media_type {
             MISP_MEDIA_TYPE => (Self::Report, "MISP event"),

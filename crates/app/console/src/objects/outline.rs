@@ -55,7 +55,6 @@ pub(super) struct CollapsibleText {
     pub(super) tlp: Option<Tlp>,
 }
 
-/// The topics of one kind, or the tags.
 pub(super) struct TopicNameList {
     /// `None` for tags.
     pub(super) kind: Option<TopicKind>,
@@ -162,7 +161,6 @@ pub(super) fn lines(text: &str, chars_max: usize) -> (String, bool) {
     (lines.join("\n"), kept.len() < text.len())
 }
 
-/// Truncates a text and joins it into one line.
 pub(super) fn shortened(text: &str, chars_max: usize) -> String {
     let (kept, is_cut) = lines(text.trim(), chars_max);
     kept.replace('\n', " ") + if is_cut { "…" } else { "" }

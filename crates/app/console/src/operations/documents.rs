@@ -32,7 +32,6 @@ pub(super) struct UnpublishedObject {
     author: Option<u32>,
 }
 
-/// An object's summary for list pages.
 #[derive(Clone)]
 pub(super) struct PendingObjectSummary {
     pub(super) title: String,

@@ -11,17 +11,14 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::ids::{LeafIndex, NodeHash, UnixSeconds};
 
-/// A log leaf with its confirmation status.
 pub(crate) struct Leaf {
     pub(crate) entry: LeafResponse,
     pub(crate) level: AnchoringLevel,
-    /// Countries whose logs confirm the leaf.
     pub(crate) confirmed_by: Vec<String>,
     /// The number of confirmations that an audit requires.
     pub(crate) needed: usize,
 }
 
-/// One entry of the access log.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessEntry {
     /// Its position in the access log.

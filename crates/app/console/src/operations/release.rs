@@ -98,7 +98,6 @@ pub(crate) struct HubPlan {
     pub(crate) outcomes: Vec<UnitGroupDecision>,
 }
 
-/// The policy decision for units with the same marking.
 #[derive(Clone, Debug)]
 pub(crate) struct UnitGroupDecision {
     /// The positions of the units, in ascending order.

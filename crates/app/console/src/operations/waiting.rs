@@ -42,13 +42,11 @@ impl PendingKind {
         }
     }
 
-    /// The path of the page of one item.
     pub(crate) fn path(self, id: u64) -> String {
         format!("/release/{}/{id}", self.slug())
     }
 }
 
-/// The summary of an item that awaits a decision.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingSummary {
     pub(crate) kind: PendingKind,
@@ -73,7 +71,6 @@ impl PendingSummary {
     }
 }
 
-/// A pending item with the details needed to decide on it.
 pub(crate) struct PendingDetails {
     pub(crate) summary: PendingSummary,
     /// The document's first object.

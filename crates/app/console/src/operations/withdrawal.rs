@@ -46,8 +46,7 @@ impl WithdrawalRegister {
             ));
         }
         let class = class_name(class).to_owned();
-        let reason = reason.to_owned();
-        let request = WithdrawRequest { object: object.hyphenated(), class, reason, now: false };
+        let request = WithdrawRequest { object: object.hyphenated(), class, reason: reason.to_owned(), now: false };
         self.recalls.withdraw(caller(reader), request).map(drop)
     }
 

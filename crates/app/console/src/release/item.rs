@@ -174,7 +174,6 @@ impl PendingItemAction {
 }
 
 impl ReleasedPage {
-    /// Why nothing of the object was released.
     fn refusal(object: &PublishedObject) -> Option<&str> {
         object.refused.as_deref().or(object.not_released.as_ref().map(|why| why.reason.as_str()))
     }

@@ -115,8 +115,7 @@ fn released(hub: &HubPlan) -> usize {
 impl PlanMatrixReason {
     fn of(outcome: &UnitGroupDecision) -> Self {
         let words = outcome.words();
-        let source = outcome.source();
-        Self { is_released: outcome.is_released, words, source, changes: outcome.changes.join(", ") }
+        Self { is_released: outcome.is_released, words, source: outcome.source(), changes: outcome.changes.join(", ") }
     }
 
     pub(super) fn class(&self) -> &'static str {

@@ -42,7 +42,6 @@ struct PagedAlertList {
 #[template(path = "situation/objects.html")]
 struct ObjectsPage {
     page: Page,
-    /// A description of the active filters.
     conditions: String,
     /// `None` while the statistics are first being computed.
     objects: Option<PagedObjectList>,

@@ -91,7 +91,6 @@ struct TrendPeriod<'a> {
     counts: &'a [&'a DailyCount],
     first: u64,
     days: u64,
-    /// Selects all objects in the period.
     all: &'a ActivitySelection,
 }
 

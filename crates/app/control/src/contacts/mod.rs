@@ -109,9 +109,8 @@ impl ContactService {
             let card = parse_card(&held)?;
             if !card.contacts.is_empty() {
                 let country = hub.country.to_string();
-                let domain = hub.domain.clone();
                 let contacts = card.contacts.into_iter().map(ContactEntry::from).collect();
-                hubs.push(HubContacts { country, domain, confirmed: card.confirmed.0, contacts });
+                hubs.push(HubContacts { country, domain: hub.domain.clone(), confirmed: card.confirmed.0, contacts });
             }
         }
         hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));

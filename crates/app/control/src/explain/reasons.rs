@@ -101,7 +101,6 @@ impl PolicyExplainer {
 }
 
 enum ExplainTarget {
-    /// An object that this hub has published.
     Published(ObjectUuid),
     /// A document as it would be published.
     Document(Vec<u8>, PublishParameters),
@@ -116,8 +115,7 @@ struct ExplainedRecipient {
 impl ExplainedRecipient {
     fn answer(&self, objects: Vec<ExplainedObject>) -> ExplainResponse {
         let country = self.hub.country.to_string();
-        let domain = self.hub.domain.clone();
-        ExplainResponse { country, domain, objects, cut_short: false }
+        ExplainResponse { country, domain: self.hub.domain.clone(), objects, cut_short: false }
     }
 
     /// Explains each unit by the newest release that sent it to the hub, or else by the newest release. A later publish never

@@ -62,9 +62,7 @@ pub struct ExportResponse {
     #[serde(default)]
     pub warnings: Vec<String>,
     /// How much of the exported log other Member States have witnessed.
-    #[serde(default)]
     pub confirmation: Option<LogConfirmation>,
     /// Titles in the bundle; absent if none were asked for.
-    #[serde(default)]
     pub titles: Option<u64>,
 }

@@ -17,7 +17,6 @@ pub(super) fn note_resuming(output: Output, done: u64, size: u64) {
     }
 }
 
-/// Creates a progress bar that is cleared when dropped.
 pub(super) fn bar(what: &'static str, done: u64, size: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}, {bytes_per_sec}, {eta} left");
     let bar = ProgressBar::new(size).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));

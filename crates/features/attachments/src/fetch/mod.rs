@@ -124,14 +124,12 @@ impl FetchManager {
         }
     }
 
-    /// Returns the numbers of active and of failed fetches.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let all = self.all.lock();
         let failed = all.values().filter(|fetch| fetch.failed_at.is_some()).count();
         ((all.len() - failed) as u64, failed as u64)
     }
 
-    /// Runs the queued fetches until the future is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut running = JoinSet::new();
         loop {

@@ -364,9 +364,8 @@ impl UploadService {
         let claim = match by {
             Uploader::Operator(_) => None,
             Uploader::Account { organisation, .. } => {
-                let object = manifest.id;
                 let version = Some(ObjectVersion(1));
-                Some(OwnershipClaim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version })
+                Some(OwnershipClaim { organisation, object: manifest.id, media_type: ATTACHMENT_MEDIA_TYPE, version })
             }
         };
         // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.
@@ -375,8 +374,7 @@ impl UploadService {
             claim.iter().try_for_each(|claim| publisher.claim(claim))
         };
         let document = document(&manifest, key);
-        let plan = finish.plan.as_deref();
-        let answer = publisher.release_manifest(by.user(), document, &upload.query, plan, prepare)?;
+        let answer = publisher.release_manifest(by.user(), document, &upload.query, finish.plan.as_deref(), prepare)?;
         self.register.close(&turn.slot, answer.clone())?;
         *turn.session = None;
         Ok(answer)

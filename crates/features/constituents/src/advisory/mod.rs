@@ -16,7 +16,6 @@ use self::name::ProductNameMatch;
 use self::tree::{AdvisoryProductTree, ComponentRelation, ListedProduct, list, text};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 
-/// The status that an advisory gives a product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ProductStatus {
     Affected,

@@ -17,7 +17,6 @@ pub(super) enum ProductNameMatch {
     Whole,
 }
 
-/// A product name, split into words.
 #[derive(Clone, Debug)]
 pub(crate) struct ProductName {
     notation: ProductNotation,

@@ -13,7 +13,6 @@ const DEPTH_MAX: usize = 4;
 /// Architecture suffixes that RPM appends to a package version.
 const ARCHITECTURES: [&str; 9] = ["src", "noarch", "x86_64", "i686", "aarch64", "ppc64", "ppc64le", "s390", "s390x"];
 
-/// A product and version range listed in the advisory.
 pub(super) struct ListedProduct {
     pub(super) names: Vec<ProductName>,
     pub(super) versions: ProductVersionSet,
@@ -29,7 +28,6 @@ pub(super) enum ComponentRelation {
     Platform,
 }
 
-/// The definition of a CSAF product id.
 pub(super) struct ProductTreeEntry {
     pub(super) label: String,
     /// Positions in [`AdvisoryProductTree::listed`].

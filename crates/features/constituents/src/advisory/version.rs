@@ -78,7 +78,6 @@ impl ProductVersionSet {
         Self { constraints: constraints(&text.to_lowercase()) }
     }
 
-    /// Whether `version` is in the set.
     pub(super) fn contain(&self, version: &str) -> Option<bool> {
         let constraints = self.constraints.as_ref()?;
         let mut alternatives = Vec::new();

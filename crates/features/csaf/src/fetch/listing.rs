@@ -125,7 +125,6 @@ impl AdvisoryList {
     }
 }
 
-/// Parses a CSAF TLP label.
 pub(super) fn tlp(label: &str) -> Option<Tlp> {
     let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
     Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)

@@ -195,7 +195,6 @@ impl CsafFetcher {
     }
 }
 
-/// Parses an advisory's metadata and TLP label.
 fn read_head(document: &[u8]) -> Result<(Advisory, Option<Tlp>), String> {
     let parsed = json::parse_large(document).map_err(|error| error.to_string())?;
     let advisory = Advisory::read(&parsed).map_err(|error| error.to_string())?;

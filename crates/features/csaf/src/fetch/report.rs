@@ -9,7 +9,6 @@ const LOGGED_MAX: usize = 100;
 const NAMED_MAX: usize = 3;
 const FAULT_CHARS_MAX: usize = 400;
 
-/// File counts of a fetch run.
 #[derive(Debug, Default)]
 pub(crate) struct FetchSummary {
     provider: String,

@@ -105,7 +105,6 @@ impl<'a> RemoteProvider<'a> {
         Ok(certificates)
     }
 
-    /// Downloads an advisory and verifies its hash and signature.
     pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
         let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
         let missing = |what: &str| match self.config.allow_unsigned {

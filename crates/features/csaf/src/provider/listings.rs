@@ -47,7 +47,6 @@ impl CsafProvider {
         })
     }
 
-    /// Builds `security.txt` (RFC 9116).
     pub(super) fn security_txt(&self, base: &str) -> String {
         let expires = time((self.hub.now().0 / DAY_SECONDS + SECURITY_TXT_DAYS) * DAY_SECONDS);
         format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact())

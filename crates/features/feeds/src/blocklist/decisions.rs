@@ -35,7 +35,6 @@ pub(super) struct SourceDecisions {
 }
 
 impl GrowthDecisions {
-    /// Returns the effective decisions for a source hub.
     pub(super) fn of(&self, hub: &HubId) -> SourceDecisions {
         let source = self.sources.get(&hub.to_string()).cloned().unwrap_or_default();
         SourceDecisions { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }

@@ -222,7 +222,6 @@ impl MergedBlockList {
     }
 }
 
-/// Incrementally hashes a list's entries.
 #[derive(Default)]
 struct BlockListHasher {
     chained: [u8; 32],

@@ -41,7 +41,6 @@ use crate::target::LakeTarget;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What triggered an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExportTrigger<'a> {
     /// The configured lake of this name. It may replace another account's tables, and is emptied if its own account is unavailable.

@@ -51,7 +51,6 @@ impl LakePart {
         hashes.iter().any(|hash| self.hashes.binary_search(hash).is_ok())
     }
 
-    /// Whether the written files are up to date.
     pub(super) fn is_current(&self) -> bool {
         (self.written.objects, self.written.sightings) == (Some(self.objects), Some(self.sightings))
     }

@@ -19,7 +19,6 @@ pub(crate) enum Table {
 /// The type of a column. Every column may be null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnKind {
-    /// Text that seldom repeats.
     Text,
     /// Text that repeats often and is dictionary-encoded.
     Word,

@@ -106,9 +106,7 @@ impl LakeTarget for Bucket {
             _ => Ok(()),
         }
     }
-}
 
-impl Bucket {
     fn key(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
     }

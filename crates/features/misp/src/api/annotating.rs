@@ -34,7 +34,6 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         Ok(Self { reader, event, holder, revision: Revision::default() })
     }
 
-    /// Whether the caller's organisation owns the annotated event.
     pub(super) fn owns_event(&self) -> bool {
         self.holder == self.event.uuid
     }

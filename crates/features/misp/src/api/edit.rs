@@ -199,7 +199,6 @@ pub(super) async fn delete_in_place(api: Api, uri: OriginalUri, upload: Upload) 
     delete(api, uri, upload).await
 }
 
-/// MISP's success response, with the event's id.
 fn success(path: &str, id: u64, text: &str) -> Json<Value> {
     let id = id.to_string();
     Json(json!({ "saved": true, "success": true, "name": text, "message": text, "url": path, "id": id }))

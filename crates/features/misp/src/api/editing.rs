@@ -25,7 +25,6 @@ pub(super) struct EventEdit<S = ServedEvent> {
     document: PackedEvent,
     /// The caller's view of the event, either loaded whole or read in portions.
     pub(super) shown: S,
-    /// The timestamp of the change.
     pub(super) now: UnixSeconds,
     /// The newest version that is published or on hold.
     after: Option<ObjectVersion>,
@@ -185,7 +184,6 @@ impl<S> EventEdit<S> {
         self.finish(events, unchanged, &revision, Some(source_version)).map(Some)
     }
 
-    /// Marks the unchanged event for publishing.
     pub(super) fn into_published(self) -> PendingVersion {
         let Self { entry, document, authors, lock: _lock, .. } = self;
         let Contribution { event, version, title, source_version, .. } = entry.contribution.clone();

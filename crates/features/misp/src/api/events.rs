@@ -152,7 +152,6 @@ pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
     .await
 }
 
-/// Writes an event, applying `change` to each portion.
 pub(super) fn write(
     event: &EventView,
     mut change: impl FnMut(&mut ServedEvent),

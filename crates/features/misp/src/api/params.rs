@@ -21,7 +21,6 @@ const VALUES_MAX: usize = 100_000;
 pub(super) struct MispParams {
     /// The path parameter, for example a UUID.
     pub(super) subject: String,
-    /// The named parameters.
     pub(super) fields: Fields,
     /// Segments of the path's tail that have no name.
     pub(super) positional: Vec<String>,

@@ -9,7 +9,6 @@ use utoipa_axum::router::UtoipaMethodRouter;
 
 use super::ApiState;
 
-/// The return type of [`utoipa_axum::routes`].
 type Route = UtoipaMethodRouter<Arc<ApiState>>;
 
 /// Makes a route also accept path parameters in MISP's form `/name:value/name:value`.

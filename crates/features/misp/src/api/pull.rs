@@ -15,7 +15,6 @@ use super::error::{ApiError, Result};
 use super::read::pad_not_found;
 use super::streaming::stream;
 
-/// Responds with one event.
 pub(super) async fn event(
     api: Arc<ApiState>,
     caller: Caller,

@@ -30,7 +30,6 @@ pub(super) struct Upload {
     pub(super) writer: Caller,
     /// The path parameter, for example a UUID; empty if there is none.
     pub(super) subject: String,
-    /// Whether to respond with metadata only.
     pub(super) is_brief: bool,
     /// Whether the upload is a push from a MISP server, and so contains the whole event.
     pub(super) is_push: bool,

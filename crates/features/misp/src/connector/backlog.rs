@@ -46,7 +46,6 @@ impl PushCandidates {
         let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();
         let unfinished: BTreeSet<_> = unfinished.take(CARRIED_MAX + 1).collect();
         let checkpoint = self.checkpoint.clone();
-        let has_offers = self.has_offers;
-        (unfinished.len() <= CARRIED_MAX).then_some(PushBacklog { checkpoint, unfinished, has_offers })
+        (unfinished.len() <= CARRIED_MAX).then_some(PushBacklog { checkpoint, unfinished, has_offers: self.has_offers })
     }
 }

@@ -144,7 +144,6 @@ impl MispConnector {
         ConnectionTest { server: self.info(), version, warnings, error, hint }
     }
 
-    /// The server's version, and warnings.
     async fn probe(&self) -> Result<(String, Vec<String>)> {
         let server = match PullSource::connect(&self.config)? {
             PullSource::Server(server) => server,

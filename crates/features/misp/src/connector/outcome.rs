@@ -122,7 +122,6 @@ impl SyncOutcome {
         matches!(self, Published | Unchanged | NotOurs | Pushed | Incomplete | Known)
     }
 
-    /// Whether it may need attention.
     pub(super) const fn is_noteworthy(self) -> bool {
         matches!(
             self,

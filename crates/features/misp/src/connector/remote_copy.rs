@@ -15,7 +15,6 @@ use serde_json::Value;
 
 use super::{ConnectorError, Result};
 
-/// The fields that hold an element's content.
 const CONTENT_FIELDS: [&str; 6] = ["type", "value", "comment", "info", "name", "content"];
 /// Servers format these differently, so only their presence is compared.
 const TIMES: [&str; 2] = ["first_seen", "last_seen"];

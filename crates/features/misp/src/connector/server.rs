@@ -27,7 +27,6 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const KEY_BYTES_MAX: usize = 200;
 /// Largest response that is parsed into a tree, which takes many times the memory of its text.
 const TREE_BYTES_MAX: usize = 256 << 10;
-/// Largest response with one cluster.
 const CLUSTER_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a listed proposal. Lists do not include attached files.
 const PROPOSAL_BYTES_MAX: usize = 128 << 10;
@@ -55,10 +54,8 @@ pub(super) struct MispServerCapabilities {
     /// Whether the key may push events of other organisations.
     #[serde(default, rename = "perm_sync")]
     pub(super) takes_others: bool,
-    /// Whether it may push sightings.
     #[serde(default, rename = "perm_sighting")]
     pub(super) takes_sightings: bool,
-    /// Whether it may push custom clusters.
     #[serde(default, rename = "perm_galaxy_editor")]
     pub(super) takes_clusters: bool,
     /// Whether it may push notes, opinions and relationships.
@@ -66,7 +63,6 @@ pub(super) struct MispServerCapabilities {
     pub(super) takes_analyst_data: bool,
 }
 
-/// One entry of the server's event index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RemoteIndexEntry {
     pub(super) uuid: ObjectUuid,
@@ -113,7 +109,6 @@ impl MispServerClient {
         if_found("events/view", self.remote.send(request, EVENT_BYTES_MAX).await?)
     }
 
-    /// The server's local organisations.
     pub(super) async fn local_organisations(&self) -> Result<BTreeSet<ObjectUuid>> {
         #[derive(Deserialize)]
         struct Found {
@@ -276,7 +271,6 @@ impl MispServerClient {
         }
     }
 
-    /// The server's sightings of an event, as JSON.
     pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>> {
         let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [name(event)] });
         self.post("sightings/restSearch", "sightings/restSearch/event", Some(&asked)).await

@@ -140,7 +140,6 @@ impl SyncEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct PullCursor {
-    /// Its entity tag.
     #[n(0)]
     pub(super) etag: Option<String>,
     /// Digest of the rules under which events were rejected.
@@ -161,7 +160,6 @@ pub struct SyncState {
     mark: PullCursor,
     /// Events with a new outcome since the last report.
     changed: BTreeSet<ObjectUuid>,
-    /// Sightings synced since the last report.
     pub(super) sightings: usize,
     pub(super) backlog: Option<PushBacklog>,
     /// Whether the last pull processed the server's whole index.

@@ -17,7 +17,6 @@ use crate::reader::KnownElements;
 /// The distribution of a retraction. Other servers may be entitled to the element, and must not receive its deletion.
 const OWN_ORGANISATION: &str = "0";
 
-/// How an element is deleted on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DeletionMode {
     /// The element's content is also overwritten.
@@ -29,7 +28,6 @@ pub(super) enum DeletionMode {
 #[derive(Debug, Default)]
 pub(super) struct UpdateSummary {
     pub(super) removed: BTreeSet<ObjectUuid>,
-    /// Whether the server's copy differs from the update.
     pub(super) differs: bool,
 }
 
@@ -177,7 +175,6 @@ fn lacks_notes(element: &Fields, remote: &RemoteCopy) -> bool {
     lists.flatten().filter_map(uuid_of).any(|note| !stored.contains(&note))
 }
 
-/// Whether the element's content or deletion state differs from the server's copy.
 fn differs_from_remote(element: &Fields, remote: &RemoteCopy) -> bool {
     match (is_true(element.get("deleted")), remote.is_deleted) {
         (false, false) => hash_fields(element) != remote.content_hash,
@@ -251,7 +248,6 @@ fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: EffectiveLab
     true
 }
 
-/// The effective labels of an element.
 #[derive(Clone, Copy, Debug)]
 struct EffectiveLabels {
     tlp: usize,

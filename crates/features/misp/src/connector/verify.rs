@@ -19,7 +19,6 @@ pub(super) struct MissingOnServer {
 }
 
 impl MissingOnServer {
-    /// Compares a pushed event with the server's copy.
     pub(super) fn of(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
         let mut missing = Self::default();
         if remote.saved < pushed.saved {

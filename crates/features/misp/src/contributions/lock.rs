@@ -8,7 +8,6 @@ use cresset_protocol::ids::ObjectUuid;
 #[derive(Clone, Default)]
 pub(super) struct EventLocks(Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>);
 
-/// An exclusive lock on one event, released on drop.
 pub(crate) struct EventLock {
     locks: EventLocks,
     event: ObjectUuid,

@@ -19,7 +19,6 @@ use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, 
 pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so yours cannot be shared. Delete \
                                     yours, and submit its new content under another UUID.";
 
-/// The visible drafts of the account's organisation, by event.
 #[derive(Default)]
 pub(crate) struct VisibleDrafts {
     /// Index entries of the listed drafts.

@@ -36,7 +36,6 @@ pub(crate) struct ListedEvent<'l, 'a> {
     content: Cell<Option<EventView>>,
 }
 
-/// An element with the portion of its event that holds it.
 pub(crate) struct LocatedElement {
     pub(crate) event: ServedEvent,
     pub(crate) kind: ElementKind,
@@ -174,8 +173,7 @@ impl<'a> EventReader<'a> {
         for entry in self.open_contributions(range)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
             let handle = &self.draft_handle(&entry);
-            let content = Cell::new(None);
-            let listed = ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content };
+            let listed = ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content: Cell::new(None) };
             if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
                 break;
             }

@@ -173,7 +173,6 @@ impl<'a> EventReader<'a> {
         Some(CachedIndexEntry(reader.render(authorised)?.index_line()?.pack()))
     }
 
-    /// Renders an authorised view as a MISP event.
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
         let units = authorised.view().units();
         if self.is_brief && units.len() >= LAZY_IDS_UNITS_MIN {

@@ -51,7 +51,6 @@ impl EventReader<'_> {
         Ok(self.objects.visibility(&handle)?.grant().map(|_| handle))
     }
 
-    /// The visible sightings of a published event.
     pub(crate) fn sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
         let Some(handle) = self.handle(event)? else { return Ok(Vec::new()) };
         Ok(self.serve(self.events.sightings.visible(&self.objects, &handle)?))

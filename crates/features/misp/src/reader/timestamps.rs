@@ -36,13 +36,11 @@ pub(super) struct ServedState {
     sightings: u64,
 }
 
-/// An account's last fetch of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct LastFetch {
     #[n(0)]
     pub(super) state: ServedState,
-    /// The event's timestamp.
     #[n(1)]
     pub(super) timestamp: u64,
     /// `(version, timestamp)`: elements changed in that version or later are served with that timestamp.

@@ -19,7 +19,6 @@ pub(crate) enum EventView {
 pub(crate) struct LargeEventView {
     portions: EventPortions,
     local_tags: Vec<String>,
-    /// Its status, if it is a draft.
     status: Option<Value>,
     /// The organisation's own draft with the same UUID, which this event displaced, and the draft's status.
     own: Option<(ServedEvent, Value)>,

@@ -153,7 +153,6 @@ impl ActivitySnapshot {
         within(&self.live, span, |fact| fact.time.0)
     }
 
-    /// The index range of the objects that were withdrawn within `span`.
     pub(crate) fn withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
         within(&self.withdrawn, span, |fact| fact.withdrawn.map_or(0, |time| time.0))
     }

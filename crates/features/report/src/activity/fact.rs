@@ -76,7 +76,6 @@ pub(crate) struct VisibleTotals {
     pub(crate) tlp: Tlp,
     pub(crate) pap: Pap,
     pub(crate) sectors: Sectors,
-    /// The number of indicators marked for detection.
     pub(crate) indicators: u32,
 }
 
@@ -179,7 +178,6 @@ impl ObjectStats {
         self.is_for(audience, now).then(|| sum(parts, now))
     }
 
-    /// Whether `audience` may see `term`.
     pub(crate) fn shows(&self, term: ObjectTerm, audience: Option<ReportAudience>, now: u64) -> bool {
         audience.is_none_or(|audience| self.is_for(audience, now) && self.admits(term.part(), audience, now))
     }

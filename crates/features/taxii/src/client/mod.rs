@@ -123,7 +123,6 @@ pub struct Poller {
     interrupted: Mutex<Option<PollCursor>>,
 }
 
-/// Adapts a poller to the connector scheduler.
 pub(crate) struct ScheduledPoller(pub(crate) Arc<Poller>);
 
 impl Connector for ScheduledPoller {

@@ -27,7 +27,6 @@ const OPEN_BYTES_MAX: usize = 32 << 20;
 /// Sizes of documents to prefetch: large enough to justify a thread, small enough that two fit in memory.
 const READ_AHEAD_UNITS: RangeInclusive<u64> = 200..=25_000;
 
-/// A document that the reader sees.
 pub(crate) struct VisibleDocument {
     pub(super) slot: TimelineSlot,
     pub(crate) handle: ObjectHandle,

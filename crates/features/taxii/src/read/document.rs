@@ -11,7 +11,6 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
-/// One version of a STIX object.
 pub(crate) struct ServedStixObject {
     pub(crate) id: Box<str>,
     pub(crate) spec_version: &'static str,
@@ -32,7 +31,6 @@ impl ServedStixObject {
     }
 }
 
-/// The UUID in a STIX id.
 pub(crate) fn uuid_of(id: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()
 }

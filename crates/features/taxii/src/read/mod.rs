@@ -14,8 +14,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccessService, AccountId, CarriedMarkings, OutputTarget};
-use cresset_hub::publish::ObjectLocks;
-use cresset_hub::publish::Publisher;
+use cresset_hub::publish::{ObjectLocks, Publisher};
 use cresset_interop::Formats;
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
@@ -29,7 +28,6 @@ use timeline::Timeline;
 
 /// The channel for which policy filters everything that is read over TAXII.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise);
-/// Maximum entries in the `hints` cache.
 const HINTS_MAX: u64 = 200_000;
 
 /// State shared by all TAXII reads.

@@ -68,7 +68,6 @@ impl StixReadSession<'_> {
         Ok(owner)
     }
 
-    /// Splits documents by whether their owner satisfies `accepts`.
     fn partition(
         &mut self,
         holders: VisibleDocuments,

@@ -73,7 +73,6 @@ const INTEGERS: [&str; 4] = ["confidence", "number", "src_port", "dst_port"];
 const TIMES: [&str; 3] = ["modified", "valid_from", "valid_until"];
 const QUOTE_CHARS_MAX: usize = 64;
 
-/// The property that a match field tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum MatchProperty {
     TopLevel(&'static str),

@@ -40,7 +40,6 @@ impl TaxiiWriter {
         Ok(found)
     }
 
-    /// Destroys a waiting document.
     pub(super) fn cancel(&self, queue: PendingLocation) -> Result<()> {
         match queue {
             PendingLocation::Hold(number) => Ok(hold::undo(&self.publisher, number).map(drop)?),

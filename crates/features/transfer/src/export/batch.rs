@@ -270,7 +270,6 @@ impl ExportCollector<'_, '_> {
         Ok(())
     }
 
-    /// The number of the file that is being filled.
     fn number(&self) -> u64 {
         self.ledger.state.number + 1
     }

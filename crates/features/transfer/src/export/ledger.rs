@@ -268,7 +268,6 @@ fn index_rows(uuid: &ObjectUuid, entry: &ExportEntry) -> BTreeMap<String, Vec<u8
     rows
 }
 
-/// Parses an index key into its number and object UUID.
 fn parse(name: &str) -> Option<(u64, ObjectUuid)> {
     let mut parts = name.split('/');
     Some((u64::from_str_radix(parts.next()?, 16).ok()?, ObjectUuid::from_hex(parts.next()?).ok()?))

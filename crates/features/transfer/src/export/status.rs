@@ -35,6 +35,5 @@ pub struct ExportStatus {
     /// The first file that a running resend replaces.
     pub resending_from: Option<u64>,
     /// When the transfer last found that a restore had lost the record of some files, in POSIX seconds.
-    #[serde(default)]
     pub restored: Option<u64>,
 }

@@ -26,7 +26,6 @@ pub(super) struct ExportPermissions {
     pub(super) problem: Option<Problem>,
 }
 
-/// The inputs from which [`ExportPermissions`] are derived.
 pub(super) struct PermissionInputs<'a> {
     pub(super) config: &'a ExportConfig,
     pub(super) receiver: &'a ReceivingHub,

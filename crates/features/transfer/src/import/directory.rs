@@ -10,7 +10,6 @@ use cresset_federation::is_file_name;
 use cresset_protocol::diagnostic::Problem;
 use rustix::fs::{Mode, OFlags};
 
-/// The suffix for a rejected file.
 pub(super) const SET_ASIDE: &str = ".set-aside";
 /// The suffix for a file that proves a log fork. The hub never deletes such a file.
 pub(super) const EVIDENCE: &str = ".evidence";
@@ -49,7 +48,6 @@ struct WaitingFile {
 pub(super) struct IncomingFiles {
     /// The first files to read now. Names sort by number.
     pub(super) due: BTreeMap<String, FileChangeStamp>,
-    /// The total number of transfer files.
     pub(super) files: u64,
     /// The rejected files that are still present.
     pub(super) set_aside: BTreeSet<String>,
@@ -143,7 +141,6 @@ impl ImportDirectory {
         self.waiting.values_mut().filter(|waiting| waiting.problem.is_some()).for_each(|waiting| waiting.due = 0);
     }
 
-    /// Returns each blocked file with its problem.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&String, &Problem)> {
         self.waiting.iter().filter_map(|(name, waiting)| Some((name, waiting.problem.as_ref()?)))
     }

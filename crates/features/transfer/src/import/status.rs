@@ -31,7 +31,6 @@ pub struct ImportStatus {
     /// The most recent log forks. The import is stopped until an operator resumes it after the last one.
     pub forks: Vec<PartnerLogFork>,
     /// The reason if the most recent sender's own consortium has suspended or removed it. Its objects are then not imported.
-    #[serde(default)]
     pub paused: Option<String>,
 }
 
@@ -92,7 +91,6 @@ impl SkippedObject {
     }
 }
 
-/// Splits a formatted [`Problem`] into message and hint.
 pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
     text.rsplit_once("\nhint: ").map_or((text, None), |(message, hint)| (message, Some(hint)))
 }

@@ -32,7 +32,6 @@ pub struct ImportSource<'a> {
     pub amber_to: Option<GroupId>,
 }
 
-/// Why an imported object is rejected entirely.
 pub(crate) enum ImportRejection {
     /// This view cannot be used. Earlier views are unaffected.
     Unusable(String),

@@ -56,11 +56,8 @@ impl StixDocumentCache {
 /// A kind of id set cached per document, which avoids reopening the many documents that share an author or technique.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum IdSet {
-    /// [`Graph::independent_ids`].
     Independent,
-    /// [`Graph::local_ids`].
     Local,
-    /// [`Graph::raised_ids`].
     Raised,
 }
 

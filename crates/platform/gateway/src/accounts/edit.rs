@@ -21,7 +21,6 @@ pub(super) struct AccountTransaction {
 #[derive(Clone, Debug, Default)]
 pub(super) struct AccountChangeSet {
     pub(super) accounts: BTreeSet<AccountId>,
-    /// Organisations whose assets changed.
     pub(super) organisations: BTreeSet<ObjectUuid>,
     /// Whether personal data was removed, and so must be erased from every file.
     pub(super) erases: bool,

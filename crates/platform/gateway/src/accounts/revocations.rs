@@ -40,7 +40,6 @@ struct AccountRevocation {
     keys: Vec<(KeyDigest, UnixSeconds)>,
 }
 
-/// The locations of the revocation list and its copy.
 #[derive(Debug)]
 pub(super) struct RevocationFiles {
     pub(super) accounts: StateDirectory,

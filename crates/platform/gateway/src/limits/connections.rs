@@ -38,7 +38,6 @@ impl ConnectionLimit {
         Self { permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)), from: Arc::default(), per_address }
     }
 
-    /// Fails if the total, the address or its site is at its limit.
     fn try_acquire(&self, address: IpAddr) -> io::Result<ConnectionPermit> {
         let permit = self.permits.clone().try_acquire_owned().map_err(|_| io::Error::other("too many connections"))?;
         let mut counts = self.from.lock();

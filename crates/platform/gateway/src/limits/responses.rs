@@ -16,7 +16,6 @@ use super::KeyedSemaphore;
 use crate::body::{CHUNK_BYTES, Chunk, LazyBodyMarker, MinThroughput, StreamingBodyMarker, chunked};
 use crate::caller::Caller;
 
-/// Maximum number of unread bytes across all responses.
 const UNREAD_BYTES_MAX: usize = 512 << 20;
 /// Maximum number of unread bytes per organisation: enough for three of the largest responses.
 const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
@@ -27,7 +26,6 @@ const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs
 /// Maximum time that a client may stop reading. Without it, a fast start on a large download would allow hours of idling.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// Permits for unread bytes.
 pub(crate) struct ResponseLimit {
     all: Arc<Semaphore>,
     of_organisations: KeyedSemaphore<ObjectUuid>,

@@ -94,7 +94,6 @@ impl Diagnostic for OutboundError {
 }
 
 impl OutboundError {
-    /// Finds the root cause.
     pub(super) fn of(error: reqwest::Error) -> Self {
         let mut cause: Option<&(dyn StdError + 'static)> = Some(&error);
         let mut deepest = String::new();

@@ -37,7 +37,6 @@ struct ColumnSegment<'a> {
     link: Option<String>,
 }
 
-/// A table value and its link target.
 type ChartTableCell = (u64, Option<String>);
 
 impl ColumnChart {

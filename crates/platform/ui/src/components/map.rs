@@ -66,7 +66,6 @@ pub struct EuropeMap {
     focus: (f64, f64),
     is_zoomed: bool,
     shades: BTreeMap<String, (CountryShade, String)>,
-    /// Link targets by country code.
     links: BTreeMap<String, String>,
     areas: Vec<MapMarker>,
     /// Markers, each with an optional link as `(name, target)`.

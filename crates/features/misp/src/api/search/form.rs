@@ -77,7 +77,6 @@ impl ReturnFormat {
     }
 }
 
-/// The output options of a search.
 pub(super) struct SearchOutputOptions {
     pub(super) scope: RestSearchScope,
     pub(super) format: ReturnFormat,

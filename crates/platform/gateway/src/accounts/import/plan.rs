@@ -27,7 +27,6 @@ pub(super) struct AccountImporter<'a> {
     options: &'a ImportOptions,
     now: UnixSeconds,
     before: AccountIndex,
-    /// Constituent organisations by normalised name.
     organisations: HashMap<String, BTreeSet<ObjectUuid>>,
     names: HashMap<(ObjectUuid, String), BTreeSet<AccountId>>,
     listed: BTreeMap<AccountId, ImportedAccountState>,

@@ -24,7 +24,6 @@ pub(super) struct RowError {
 }
 
 impl RowError {
-    /// An error in a whole row.
     pub(super) fn new(line: usize, reason: impl std::fmt::Display) -> Self {
         Self { line, column: None, reason: reason.to_string() }
     }
