@@ -18,15 +18,17 @@ pub enum ConfirmationRequirement {
     Policy(WitnessPolicy),
 }
 
-/// The fraction of the votes that is required.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum QuorumFraction {
-    /// At least one.
-    Any,
-    /// More than half.
-    Majority,
-    /// More than two thirds.
-    Full,
+cresset_protocol::states! {
+    /// The fraction of the votes that is required.
+    #[derive(clap::ValueEnum)]
+    QuorumFraction {
+        /// At least one.
+        Any = "any",
+        /// More than half.
+        Majority = "majority",
+        /// More than two thirds.
+        Full = "full",
+    }
 }
 
 /// Minimum number of other Member States for the `majority` and `full` thresholds.
@@ -39,15 +41,6 @@ impl QuorumFraction {
             Self::Any => (m >= 1).then_some(1),
             Self::Majority => (m >= QUORUM_STATES_MIN).then_some(m / 2 + 1),
             Self::Full => (m >= QUORUM_STATES_MIN).then_some(2 * m / 3 + 1),
-        }
-    }
-
-    /// The name used on the command line.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Any => "any",
-            Self::Majority => "majority",
-            Self::Full => "full",
         }
     }
 }

@@ -58,34 +58,20 @@ pub(crate) struct RecipientCopy<'h> {
     pub(crate) state: CopyState,
 }
 
-/// The last known state of a recipient's copy. If a hub has several copies of an object, the last variant that applies wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum CopyState {
-    NoReceipt,
-    Refused,
-    Destroyed,
-    StoppedServing,
-    Kept,
-    Unknown,
-    Held,
-    Received,
-    /// The owner withdrew the object after the hub received it, and the hub has logged no reaction.
-    Unanswered,
-}
-
-impl CopyState {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::NoReceipt => "no receipt logged",
-            Self::Refused => "refused",
-            Self::Destroyed => "destroyed",
-            Self::StoppedServing => "stopped serving",
-            Self::Kept => "kept on a legal ground",
-            Self::Unknown => "unknown",
-            Self::Held => "held for review",
-            Self::Received => "received",
-            Self::Unanswered => "withdrawal unanswered",
-        }
+cresset_protocol::states! {
+    /// The last known state of a recipient's copy. If a hub has several copies of an object, the last variant that applies wins.
+    #[derive(PartialOrd, Ord)]
+    pub(crate) enum CopyState {
+        NoReceipt = "no receipt logged",
+        Refused = "refused",
+        Destroyed = "destroyed",
+        StoppedServing = "stopped serving",
+        Kept = "kept on a legal ground",
+        Unknown = "unknown",
+        Held = "held for review",
+        Received = "received",
+        /// The owner withdrew the object after the hub received it, and the hub has logged no reaction.
+        Unanswered = "withdrawal unanswered",
     }
 }
 

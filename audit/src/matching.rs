@@ -15,12 +15,13 @@ pub(crate) struct MatchSummary {
     pub(crate) size: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MatchKind {
-    Offer,
-    Query,
-    Answer,
-    Refusal,
+cresset_protocol::states! {
+    pub(crate) enum MatchKind {
+        Offer = "offer",
+        Query = "query",
+        Answer = "answer",
+        Refusal = "refusal",
+    }
 }
 
 impl MatchSummary {
@@ -43,16 +44,5 @@ impl MatchSummary {
             MatchKind::Refusal => 0,
         };
         Some(Self { kind, size })
-    }
-}
-
-impl MatchKind {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Offer => "offer",
-            Self::Query => "query",
-            Self::Answer => "answer",
-            Self::Refusal => "refusal",
-        }
     }
 }

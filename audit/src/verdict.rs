@@ -84,10 +84,7 @@ impl Verdict {
 
     /// Returns 0 if this verdict is at least as good as `required`, otherwise its usual exit code.
     pub fn exit_code_for(self, required: Option<RequiredVerdict>) -> u8 {
-        match required {
-            Some(required) if self <= required.verdict() => 0,
-            _ => self.exit_code(),
-        }
+        if required.is_some_and(|required| self <= required.verdict()) { 0 } else { self.exit_code() }
     }
 }
 

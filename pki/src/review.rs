@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_cli::country;
 use cresset_crypto::Verifier;
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX};
 use cresset_protocol::membership::VerifiedRoster;
@@ -15,6 +13,7 @@ use cresset_protocol::membership::enrolment::{
     CheckedEnrolment, DESIGNATION, EnrolmentBody, EnrolmentError, EnrolmentRequest, VettingEvidence,
 };
 use cresset_protocol::membership::roster::PqCustody;
+use cresset_protocol::{codec, domain};
 use data_encoding::HEXLOWER;
 use serde_json::json;
 

@@ -50,10 +50,7 @@ const ORDER: [u8; SCALAR_BYTES] = [
 
 /// s <= n - s, that is s <= floor(n / 2). Signatures are public: no need for constant time.
 fn is_low_s(signature: &[u8]) -> bool {
-    match signature.last_chunk::<SCALAR_BYTES>() {
-        Some(s) if *s < ORDER => *s <= subtract(&ORDER, s),
-        _ => false,
-    }
+    signature.last_chunk::<SCALAR_BYTES>().is_some_and(|s| *s < ORDER && *s <= subtract(&ORDER, s))
 }
 
 /// `a - b` for big-endian numbers, modulo 2^384.

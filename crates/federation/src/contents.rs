@@ -2,11 +2,10 @@
 
 use std::io::{self, Read, Write};
 
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ConsortiumId, LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
 use cresset_protocol::membership::suspension::SignedSuspension;
+use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Encode};
 
 use crate::blind::BlindWithdrawal;

@@ -67,3 +67,5 @@ pub mod suppression;
 pub mod sync;
 pub mod text;
 pub mod withdrawal;
+
+pub use cresset_protocol::states;

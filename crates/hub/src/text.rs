@@ -1,32 +1,5 @@
 //! Formats times and durations, and makes untrusted text safe to print.
 
-/// Declares an enum whose variants have one name each, in JSON and in text.
-#[macro_export]
-macro_rules! states {
-    ($(#[$doc:meta])* $state:ident { $($(#[$attribute:meta])* $variant:ident = $name:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, ::serde::Serialize, ::serde::Deserialize)]
-        pub enum $state {
-            $($(#[$attribute])* #[serde(rename = $name)] $variant,)*
-        }
-
-        impl $state {
-            /// Its name.
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $name,)*
-                }
-            }
-        }
-
-        impl ::std::fmt::Display for $state {
-            fn fmt(&self, f: &mut ::std::fmt::Formatter<'_>) -> ::std::fmt::Result {
-                f.pad(self.name())
-            }
-        }
-    };
-}
-
 /// Escapes control characters in untrusted text, so that it can neither control a terminal nor forge a line.
 pub fn clean(text: &str) -> String {
     let mut out = String::with_capacity(text.len());

@@ -67,10 +67,7 @@ pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units)
 
 /// The text of a time field in POSIX seconds.
 pub(crate) fn seconds(text: &str) -> Option<u64> {
-    match text.parse() {
-        Ok(number) => Some(moment::in_seconds(number)),
-        Err(_) => moment::timestamp(&text.into()),
-    }
+    text.parse().ok().map(moment::in_seconds).or_else(|| moment::timestamp(&text.into()))
 }
 
 #[cfg(test)]

@@ -52,6 +52,7 @@ pub mod signs;
 pub mod spreadsheet;
 pub mod stix;
 pub mod topic;
+mod vocabulary;
 mod warning;
 pub mod words;
 

@@ -1,6 +1,6 @@
 //! The sectors that an object names. Taxonomies, galaxies and STIX each have words of their own for them.
 
-use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use crate::fields::{text, texts};
@@ -39,7 +39,8 @@ impl Sectors {
         if unit.kind == UnitKind::Tag {
             texts(schema, unit, FieldRoles::LABEL).for_each(|tag| self.add_tag(&tag));
         } else if unit.kind != UnitKind::Attribute {
-            let fields = unit.attributes.iter().filter(|field| is_sector(field));
+            let fields =
+                unit.attributes.iter().filter(|field| matches!(keys(field).next_back(), Some("sector" | "sectors")));
             fields.filter_map(text).for_each(|name| self.add(&name));
         }
     }
@@ -82,10 +83,6 @@ impl Sectors {
             self.0 |= 1 << bit;
         }
     }
-}
-
-fn is_sector(field: &Attribute) -> bool {
-    matches!(keys(field).next_back(), Some("sector" | "sectors"))
 }
 
 #[cfg(test)]

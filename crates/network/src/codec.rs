@@ -5,8 +5,7 @@ use std::marker::PhantomData;
 
 use cresset_protocol::codec;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use libp2p::StreamProtocol;
-use libp2p::request_response;
+use libp2p::{StreamProtocol, request_response};
 use minicbor::{Decode, Encode};
 
 pub(crate) struct CborCodec<Req, Resp> {

@@ -4,7 +4,6 @@ use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::domain;
 use cresset_protocol::ids::PolicyDigest;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// Maximum size of an encoded bundle.
@@ -13,30 +12,20 @@ pub const BUNDLE_BYTES_MAX: usize = 1 << 20;
 const BASELINE_SCHEMA: &str = include_str!("schema.cedarschema");
 const BASELINE_POLICIES: &str = include_str!("baseline.cedar");
 
-/// Which layer a bundle belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
-#[cbor(index_only)]
-#[serde(rename_all = "lowercase")]
-pub enum Layer {
-    /// Shipped with the program.
-    #[n(0)]
-    Baseline,
-    /// Agreed by the consortium; the roster contains its digest.
-    #[n(1)]
-    Consortium,
-    /// A hub's own national policy.
-    #[n(2)]
-    National,
-}
-
-impl Layer {
-    /// The layer's name in text and JSON output.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Baseline => "baseline",
-            Self::Consortium => "consortium",
-            Self::National => "national",
-        }
+cresset_protocol::states! {
+    /// Which layer a bundle belongs to.
+    #[derive(PartialOrd, Ord, Hash, Encode, Decode)]
+    #[cbor(index_only)]
+    Layer {
+        /// Shipped with the program.
+        #[n(0)]
+        Baseline = "baseline",
+        /// Agreed by the consortium; the roster contains its digest.
+        #[n(1)]
+        Consortium = "consortium",
+        /// A hub's own national policy.
+        #[n(2)]
+        National = "national",
     }
 }
 

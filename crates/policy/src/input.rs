@@ -1,7 +1,6 @@
 //! The inputs of policy decisions. They have a canonical encoding and contain no attribute values.
 
-use cresset_protocol::codec;
-use cresset_protocol::domain;
+use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Encode};
 
 mod class;
@@ -22,34 +21,36 @@ pub use self::{
     DecisionContext as Situation, DetectorFindings as Findings, ExportSurface as Surface, PolicyAction as Question,
 }; // former names
 
-/// The action that a decision is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-#[cbor(index_only)]
-pub enum PolicyAction {
-    /// May the content be sent to this hub?
-    #[n(0)]
-    Release,
-    /// May hubs in these jurisdictions relay the encrypted content?
-    #[n(1)]
-    Relay,
-    /// May our hub accept the content from this hub?
-    #[n(2)]
-    Admit,
-    /// May this client of our hub read the content?
-    #[n(3)]
-    Serve,
-    /// May this hub withdraw the object?
-    #[n(4)]
-    Withdraw,
-    /// May this client export the content for automated use? The situation names the [`ExportSurface`].
-    #[n(5)]
-    Export,
-    /// May the content train a model whose output goes to this client?
-    #[n(6)]
-    Train,
-    /// May this client, an auditor, read the log records about the content?
-    #[n(7)]
-    Read,
+cresset_protocol::states! {
+    /// The action that a decision is about.
+    #[derive(PartialOrd, Ord, Hash, Encode, Decode)]
+    #[cbor(index_only)]
+    PolicyAction {
+        /// May the content be sent to this hub?
+        #[n(0)]
+        Release = "release",
+        /// May hubs in these jurisdictions relay the encrypted content?
+        #[n(1)]
+        Relay = "relay",
+        /// May our hub accept the content from this hub?
+        #[n(2)]
+        Admit = "admit",
+        /// May this client of our hub read the content?
+        #[n(3)]
+        Serve = "serve",
+        /// May this hub withdraw the object?
+        #[n(4)]
+        Withdraw = "withdraw",
+        /// May this client export the content for automated use? The situation names the [`ExportSurface`].
+        #[n(5)]
+        Export = "export",
+        /// May the content train a model whose output goes to this client?
+        #[n(6)]
+        Train = "train",
+        /// May this client, an auditor, read the log records about the content?
+        #[n(7)]
+        Read = "read",
+    }
 }
 
 impl PolicyAction {
@@ -64,16 +65,7 @@ impl PolicyAction {
 
     /// The Cedar action.
     pub const fn action(self) -> &'static str {
-        match self {
-            Self::Release => "release",
-            Self::Relay => "relay",
-            Self::Admit => "admit",
-            Self::Serve => "serve",
-            Self::Withdraw => "withdraw",
-            Self::Export => "export",
-            Self::Train => "train",
-            Self::Read => "read",
-        }
+        self.name()
     }
 }
 

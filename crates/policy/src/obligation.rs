@@ -7,38 +7,40 @@ use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use minicbor::{Decode, Encode};
-use serde::{Serialize, Serializer};
 
-/// A condition attached to a permit. Obligations change content only by removing attributes, so the rest still verifies.
-///
-/// A bundle that names an unknown obligation is rejected, because ignoring the obligation would leak data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-#[cbor(index_only)]
-pub enum Obligation {
-    /// Attributes that say whom the object comes from are dropped.
-    #[n(0)]
-    StripAttribution,
-    /// A second person must approve the plan before anything is released.
-    #[n(1)]
-    SecondPerson,
-    /// Non-attacker identifiers are reduced to networks and mail domains, and their times to the hour.
-    #[n(2)]
-    GeneraliseToNetwork,
-    /// Non-attacker identifiers are reduced to autonomous systems and mail domains, and their times to the day.
-    #[n(3)]
-    GeneraliseToAutonomousSystem,
-    /// Non-attacker identifiers are reduced to countries, and their times to the day.
-    #[n(4)]
-    GeneraliseToCountry,
-    /// Free-text attributes are dropped.
-    #[n(5)]
-    DropFreeText,
-    /// Attributes that say when something was seen are dropped.
-    #[n(6)]
-    DropTimes,
-    /// Non-attacker identifiers are replaced by pseudonyms, and their times reduced to the hour.
-    #[n(7)]
-    Pseudonymise,
+cresset_protocol::states! {
+    /// A condition attached to a permit. Obligations change content only by removing attributes, so the rest still verifies.
+    ///
+    /// A bundle that names an unknown obligation is rejected, because ignoring the obligation would leak data.
+    /// Policies refer to one by its name, in `@obligation`.
+    #[derive(PartialOrd, Ord, Hash, Encode, Decode)]
+    #[cbor(index_only)]
+    Obligation {
+        /// Attributes that say whom the object comes from are dropped.
+        #[n(0)]
+        StripAttribution = "strip-attribution",
+        /// A second person must approve the plan before anything is released.
+        #[n(1)]
+        SecondPerson = "second-person",
+        /// Non-attacker identifiers are reduced to networks and mail domains, and their times to the hour.
+        #[n(2)]
+        GeneraliseToNetwork = "generalise-to-network",
+        /// Non-attacker identifiers are reduced to autonomous systems and mail domains, and their times to the day.
+        #[n(3)]
+        GeneraliseToAutonomousSystem = "generalise-to-as",
+        /// Non-attacker identifiers are reduced to countries, and their times to the day.
+        #[n(4)]
+        GeneraliseToCountry = "generalise-to-country",
+        /// Free-text attributes are dropped.
+        #[n(5)]
+        DropFreeText = "drop-free-text",
+        /// Attributes that say when something was seen are dropped.
+        #[n(6)]
+        DropTimes = "drop-times",
+        /// Non-attacker identifiers are replaced by pseudonyms, and their times reduced to the hour.
+        #[n(7)]
+        Pseudonymise = "pseudonymise",
+    }
 }
 
 impl Obligation {
@@ -53,20 +55,6 @@ impl Obligation {
         Self::DropTimes,
         Self::Pseudonymise,
     ];
-
-    /// The name in `@obligation`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::StripAttribution => "strip-attribution",
-            Self::SecondPerson => "second-person",
-            Self::GeneraliseToNetwork => "generalise-to-network",
-            Self::GeneraliseToAutonomousSystem => "generalise-to-as",
-            Self::GeneraliseToCountry => "generalise-to-country",
-            Self::DropFreeText => "drop-free-text",
-            Self::DropTimes => "drop-times",
-            Self::Pseudonymise => "pseudonymise",
-        }
-    }
 
     /// A past-tense description for display.
     pub const fn done(self) -> &'static str {
@@ -143,11 +131,5 @@ impl Obligation {
             Some((_, form)) => self.forms().is_some_and(|forms| forms.contains(&form)),
             None => roles.has(FieldRoles::STRUCTURE),
         }
-    }
-}
-
-impl Serialize for Obligation {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name())
     }
 }

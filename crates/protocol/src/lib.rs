@@ -23,6 +23,7 @@ mod leaves;
 pub mod limits;
 pub mod log;
 pub mod membership;
+mod named_enum;
 pub mod object;
 pub mod signing;
 pub mod suite;

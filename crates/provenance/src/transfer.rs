@@ -13,8 +13,7 @@ use thiserror::Error;
 use crate::db::MigrationMarker;
 use crate::erasure::KEK;
 use crate::error::StoreError;
-use crate::postgres::Lease;
-use crate::postgres::Snapshot;
+use crate::postgres::{Lease, Snapshot};
 use crate::schema::Cf;
 use side::{MigrationPart, MigrationSide};
 

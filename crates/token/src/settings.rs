@@ -51,13 +51,10 @@ pub struct Pkcs11Config {
     /// Where the PIN comes from.
     pub pin: PinSource,
     /// Device profile; found from the module's manufacturer when absent.
-    #[serde(default)]
     pub profile: Option<String>,
     /// Directory for ML-DSA keys wrapped by a token key. Needed when the token has no ML-DSA, and as long as such keys exist.
-    #[serde(default)]
     pub software_keys: Option<PathBuf>,
     /// Sessions, and so operations at a time; the profile's number when absent.
-    #[serde(default)]
     pub sessions: Option<u16>,
     /// Whether a running hub loads the module in a process of its own, so that a crash there does not end the hub. Other commands load
     /// it themselves.

@@ -31,10 +31,7 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     }
     let client = ControlClient::new(&config.api.socket);
     let bar = progress_bar();
-    let daemon = match arguments.repair {
-        true => client.get::<FsckState>("/v1/fsck"),
-        false => client.post("/v1/fsck", &()),
-    };
+    let daemon = if arguments.repair { client.get::<FsckState>("/v1/fsck") } else { client.post("/v1/fsck", &()) };
     let found = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
         Ok(state) => through_daemon(&client, state, &bar)?,

@@ -34,8 +34,6 @@ fn outlive_signals() -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let _context = runtime.enter();
     // Tokio never uninstalls a handler, so registering once disables the default action for good.
-    for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
-        signal(kind).map(drop)?;
-    }
-    Ok(())
+    signal(SignalKind::terminate()).map(drop)?;
+    signal(SignalKind::interrupt()).map(drop)
 }

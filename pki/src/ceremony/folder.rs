@@ -33,23 +33,17 @@ pub(super) struct CeremonyDirectory {
     pub(super) plan: CeremonyPlan,
 }
 
-/// A ceremony round. It determines the extension of the step files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum CeremonyRound {
-    Keys,
-    Draft,
-    Signature,
+cresset_protocol::states! {
+    /// A ceremony round. Its name is the extension of the step files.
+    #[derive(PartialOrd, Ord)]
+    pub(super) enum CeremonyRound {
+        Keys = "keys",
+        Draft = "draft",
+        Signature = "signature",
+    }
 }
 
 impl CeremonyRound {
-    fn ending(self) -> &'static str {
-        match self {
-            Self::Keys => "keys",
-            Self::Draft => "draft",
-            Self::Signature => "signature",
-        }
-    }
-
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::Keys => "keys are",
@@ -182,6 +176,6 @@ impl CeremonyDirectory {
     }
 
     pub(super) fn step_path(&self, role: &str, round: CeremonyRound) -> PathBuf {
-        self.path.join(format!("{role}.{}", round.ending()))
+        self.path.join(format!("{role}.{}", round.name()))
     }
 }

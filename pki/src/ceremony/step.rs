@@ -1,8 +1,6 @@
 //! A ceremony step: a key holder's action, signed with that holder's keys (`protocol-spec/05-membership.md` section 14).
 
 use cresset_crypto::Verifier;
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::Officer;
 use cresset_protocol::membership::syntax::{is_name, is_role};
@@ -10,6 +8,7 @@ use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::signing::{
     MlDsa87Signature, OfficerKeys, OfficerSignatures, P384PublicKey, P384Signature, SignatureVerifier,
 };
+use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Encode};
 
 use crate::clock;

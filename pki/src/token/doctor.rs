@@ -58,15 +58,16 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
     Ok(if verdict == TokenSuitability::Unfit { report.of_unfit_token() } else { report })
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TokenSuitability {
-    /// The token can hold every key.
-    Full,
-    /// The token can hold all but the ML-DSA keys.
-    WithSoftwareKeys,
-    /// No check has failed, but those that need a login have not run.
-    Untried,
-    Unfit,
+cresset_protocol::states! {
+    enum TokenSuitability {
+        /// The token can hold every key.
+        Full = "full",
+        /// The token can hold all but the ML-DSA keys.
+        WithSoftwareKeys = "with-software-keys",
+        /// No check has failed, but those that need a login have not run.
+        Untried = "untried",
+        Unfit = "unfit",
+    }
 }
 
 impl TokenSuitability {
@@ -79,15 +80,6 @@ impl TokenSuitability {
             Self::WithSoftwareKeys
         } else {
             Self::Full
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Full => "full",
-            Self::WithSoftwareKeys => "with-software-keys",
-            Self::Untried => "untried",
-            Self::Unfit => "unfit",
         }
     }
 

@@ -3,8 +3,6 @@
 use std::io::{self, Write};
 use std::mem;
 
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::envelope::{
     Addressing, EnvelopeHeader, HeaderParams, KeyGrantShare, RelayScope, STANZA_KEY_BYTES, Stanza, StanzaParams,
     direct_context, grant_context,
@@ -14,6 +12,7 @@ use cresset_protocol::limits::STANZAS_MAX;
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
 
 use super::cipher::SegmentCipher;
 use super::error::EncryptError;

@@ -23,29 +23,22 @@ use crate::file::{self, ContentFile};
 /// Extension of the file with the incomplete last chunk of an upload.
 const TAIL: &str = "tail";
 
-/// The state of a file, shown by its extension. If one UUID has two files, such as `.part` and `.copy`, the later variant wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum FileStage {
-    /// Being fetched.
-    Partial,
-    /// A complete copy fetched from another hub. It may be evicted and fetched again.
-    Copy,
-    Upload,
-    /// Added at this hub.
-    Own,
+cresset_hub::states! {
+    /// The state of a file, named by its extension. If one UUID has two files, such as `.part` and `.copy`, the later variant wins.
+    #[derive(PartialOrd, Ord)]
+    pub(crate) enum FileStage {
+        /// Being fetched.
+        Partial = "part",
+        /// A complete copy fetched from another hub. It may be evicted and fetched again.
+        Copy = "copy",
+        Upload = "upload",
+        /// Added at this hub.
+        Own = "own",
+    }
 }
 
 impl FileStage {
     const ALL: [Self; 4] = [Self::Partial, Self::Copy, Self::Upload, Self::Own];
-
-    fn extension(self) -> &'static str {
-        match self {
-            Self::Partial => "part",
-            Self::Copy => "copy",
-            Self::Upload => "upload",
-            Self::Own => "own",
-        }
-    }
 
     /// Whether the content was added at this hub, and not fetched.
     pub(crate) fn is_own(self) -> bool {
@@ -57,7 +50,7 @@ impl FileStage {
     }
 
     pub(crate) fn path(self, directory: &Path, id: &ObjectUuid) -> PathBuf {
-        directory.join(format!("{}.{}", id.hyphenated(), self.extension()))
+        directory.join(format!("{}.{}", id.hyphenated(), self.name()))
     }
 }
 
@@ -70,7 +63,7 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, FileStage)>
     let parse = |name: &str| {
         let (id, extension) = name.split_once('.')?;
         let id = ObjectUuid::parse_hyphenated(id).ok().filter(|uuid| uuid.hyphenated() == id)?;
-        Some((id, FileStage::ALL.into_iter().find(|it| it.extension() == extension)?))
+        Some((id, FileStage::ALL.into_iter().find(|it| it.name() == extension)?))
     };
     let mut files = Vec::new();
     for entry in entries {

@@ -112,10 +112,8 @@ fn read_page(
         options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
     let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_min_score(min_score.unwrap_or(0));
     let pager = IntelMqPager { context, reader, detector, since, now };
-    let page_at = |cursor: &str, limit| match cursor.parse() {
-        Ok(position) => pager.page(&position, limit),
-        Err(()) => Ok(None),
-    };
+    let page_at =
+        |cursor: &str, limit| cursor.parse::<EventStreamPosition>().map_or(Ok(None), |at| pager.page(&at, limit));
     let stored = consumer.map(Consumer::progress).transpose()?.flatten();
     let deferred = stored.as_ref().map(|stored| stored.deferred.1.clone()).unwrap_or_default();
     let mut due = pager.due(&deferred, limit)?;

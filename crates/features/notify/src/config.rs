@@ -12,7 +12,7 @@ use cresset_hub::duration;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::object::marking::Tlp;
 use lettre::message::Mailbox;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 use url::{Host, Url};
 
@@ -65,28 +65,29 @@ outbound_section! {
     paths: key_file
 }
 
-/// What a channel can subscribe to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NotificationTopic {
-    /// Alerts, their updates and all-clears.
-    Alerts,
-    /// Alerts that were not acknowledged in time.
-    Overdue,
-    /// This hub's early warnings, for an address outside its organisation.
-    EarlyWarning,
-    /// Other hubs' requests for information, answers and false-positive reports.
-    Requests,
-    /// Objects with a watched value.
-    Watch,
-    /// Reviews that are overdue.
-    Reviews,
-    /// Keys, certificates and the roster, before they expire.
-    Expiry,
-    /// Disconnected hubs.
-    Peers,
-    /// Digests for a constituent about objects that newly concern it.
-    Concerns,
+cresset_hub::states! {
+    /// What a channel can subscribe to.
+    #[derive(PartialOrd, Ord)]
+    NotificationTopic {
+        /// Alerts, their updates and all-clears.
+        Alerts = "alerts",
+        /// Alerts that were not acknowledged in time.
+        Overdue = "overdue",
+        /// This hub's early warnings, for an address outside its organisation.
+        EarlyWarning = "early-warning",
+        /// Other hubs' requests for information, answers and false-positive reports.
+        Requests = "requests",
+        /// Objects with a watched value.
+        Watch = "watch",
+        /// Reviews that are overdue.
+        Reviews = "reviews",
+        /// Keys, certificates and the roster, before they expire.
+        Expiry = "expiry",
+        /// Disconnected hubs.
+        Peers = "peers",
+        /// Digests for a constituent about objects that newly concern it.
+        Concerns = "concerns",
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -270,12 +271,6 @@ impl ChannelConfig {
 impl fmt::Debug for ChannelConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ChannelConfig").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Display for NotificationTopic {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
     }
 }
 

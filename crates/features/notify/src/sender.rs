@@ -40,10 +40,8 @@ impl OutboxSender {
     async fn send_next(&mut self, trigger: StepTrigger) -> Result<StepProgress, DeliveryError> {
         let current = self.slot.current();
         let channel = &*current;
-        let transport = match self.transport.take() {
-            Some(transport) => transport,
-            None => block_in_place(|| Transport::open(&channel.config))?,
-        };
+        let transport =
+            self.transport.take().map_or_else(|| block_in_place(|| Transport::open(&channel.config)), Ok)?;
         let outbox = &channel.outbox;
         // Do not requeue on a wake-up, because the old entries would delay the new one.
         if trigger == StepTrigger::Schedule && self.requeue_at <= Instant::now() {

@@ -6,24 +6,15 @@ use serde::{Deserialize, Serialize};
 
 const DIGEST_BYTES: usize = 16;
 
-/// What a principal did.
-#[derive(Clone, Copy, Debug)]
-pub enum AccessAction {
-    /// Read TLP:RED content.
-    Read,
-    /// Submitted an object that this hub published.
-    Published,
-    /// Requested all or part of an attachment's content.
-    Downloaded,
-}
-
-impl AccessAction {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Published => "published",
-            Self::Downloaded => "downloaded",
-        }
+crate::states! {
+    /// What a principal did.
+    AccessAction {
+        /// Read TLP:RED content.
+        Read = "read",
+        /// Submitted an object that this hub published.
+        Published = "published",
+        /// Requested all or part of an attachment's content.
+        Downloaded = "downloaded",
     }
 }
 

@@ -69,11 +69,8 @@ impl<'a> CoveringCheckpoints<'a> {
             AppendResponse::Refused(error) => return Err((&*error).into()),
             _ => return Err(unsigned()),
         };
-        let mut logged = Vec::new();
-        for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
-            logged.push(self.cover(local.id, index, opening)?.ok_or_else(unsigned)?);
-        }
-        Ok(logged)
+        let indexed = (first.0..).map(LeafIndex).zip(openings);
+        indexed.map(|(index, opening)| self.cover(local.id, index, opening)?.ok_or_else(unsigned)).collect()
     }
 
     /// The newest checkpoint, or else the first that covers the leaf, provided that the stored leaves match its root.

@@ -77,7 +77,7 @@ pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &Publis
         }
         StatedLabel::InText(tlp) if stated.is_none() && !is_addressed => {
             reasons.push(format!("it has no TLP tag, but its text says {tlp}"));
-            options.push(format!("--label {}", option_name(tlp)));
+            options.push(format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase()));
             label = Some(tlp);
         }
         StatedLabel::Absent if stated.is_none() && !is_addressed && marking.tlp > Tlp::Green => {
@@ -107,10 +107,6 @@ pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &Publis
     };
     let distribution = distribution.filter(|_| stated != Some(Tlp::Red));
     ReleaseObstacle { reason: reasons.join(", and "), command: Some(command), distribution, stated }
-}
-
-fn option_name(tlp: Tlp) -> String {
-    tlp.label().trim_start_matches("TLP:").to_lowercase()
 }
 
 /// The text of the rules, if any, that would withhold the event from every hub regardless of its label.

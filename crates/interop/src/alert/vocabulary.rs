@@ -1,8 +1,6 @@
 //! The fixed vocabularies of alerts and messages.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
+use crate::vocabulary::vocabulary;
 
 /// The sectors of NIS2 (Directive 2022/2555, annexes I and II) as policies name them, and `undersea` for cables and pipelines.
 pub const SECTORS: [&str; 19] = [
@@ -26,39 +24,6 @@ pub const SECTORS: [&str; 19] = [
     "research",
     "undersea",
 ];
-
-macro_rules! vocabulary {
-    ($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident = $word:literal,)+ }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum $name {
-            $($(#[$attribute])* #[serde(rename = $word)] $variant,)+
-        }
-
-        impl $name {
-            /// All variants, in order.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-
-            /// Its name in documents and on the command line.
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $word,)+
-                }
-            }
-
-            /// Looks up a variant by name.
-            pub fn from_name(name: &str) -> Option<Self> {
-                Self::ALL.iter().copied().find(|known| known.name() == name)
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(self.name())
-            }
-        }
-    };
-}
 
 vocabulary! {
     /// How serious an alert is, ascending.

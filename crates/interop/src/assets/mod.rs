@@ -17,6 +17,7 @@ use thiserror::Error;
 
 use crate::observable::Observable;
 use crate::spreadsheet::{heading_key, list_items};
+use crate::vocabulary::vocabulary;
 
 pub use file::{ASSET_FILE_BYTES_MAX, read_file};
 pub use network::AddressRange;
@@ -29,15 +30,16 @@ const ENTRY_BYTES_MAX: usize = 512;
 /// Maximum characters of an entry quoted in an error.
 const QUOTED_CHARS_MAX: usize = 80;
 
-/// The kind of an asset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AssetKind {
-    /// Addresses, networks, ranges and autonomous systems.
-    Network,
-    /// Domains.
-    Domain,
-    /// Products.
-    Product,
+vocabulary! {
+    /// The kind of an asset.
+    AssetKind {
+        /// Addresses, networks, ranges and autonomous systems.
+        Network = "network",
+        /// Domains.
+        Domain = "domain",
+        /// Products.
+        Product = "product",
+    }
 }
 
 /// One asset. It displays in its canonical form.
@@ -78,15 +80,6 @@ impl AssetError {
 }
 
 impl AssetKind {
-    /// Its name in messages.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Network => "network",
-            Self::Domain => "domain",
-            Self::Product => "product",
-        }
-    }
-
     /// The kind that the heading of a column names.
     pub fn of_heading(heading: &str) -> Option<Self> {
         let key = heading_key(heading);

@@ -1,12 +1,11 @@
 //! The fields of a manifest, and their rules.
 
-use std::fmt;
-
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
 use crate::alert::{FieldErrors, Geometry, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
+use crate::vocabulary::vocabulary;
 
 /// Media type of manifests.
 pub const ATTACHMENT_MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
@@ -15,52 +14,28 @@ pub const ATTACHMENT_BYTES_MAX: u64 = 64 << 30;
 /// Maximum length of a file name or media type.
 pub const NAME_BYTES_MAX: usize = 255;
 
-/// What an attachment holds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum AttachmentKind {
-    /// Pictures or video, for example from a satellite.
-    Imagery,
-    /// Captured network traffic.
-    Capture,
-    /// A sensor's recording.
-    Sensor,
-    /// A sample of malware, or an image of a disk or of memory.
-    Sample,
-    /// Anything else.
-    #[default]
-    Other,
+vocabulary! {
+    /// What an attachment holds.
+    #[derive(Default)]
+    AttachmentKind {
+        /// Pictures or video, for example from a satellite.
+        Imagery = "imagery",
+        /// Captured network traffic.
+        Capture = "capture",
+        /// A sensor's recording.
+        Sensor = "sensor",
+        /// A sample of malware, or an image of a disk or of memory.
+        Sample = "sample",
+        /// Anything else.
+        #[default]
+        Other = "other",
+    }
 }
 
 impl AttachmentKind {
-    /// All variants, in order.
-    pub const ALL: &'static [Self] = &[Self::Imagery, Self::Capture, Self::Sensor, Self::Sample, Self::Other];
-
-    /// Its name in documents and on the command line.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Imagery => "imagery",
-            Self::Capture => "capture",
-            Self::Sensor => "sensor",
-            Self::Sample => "sample",
-            Self::Other => "other",
-        }
-    }
-
-    /// Looks up a variant by name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|known| known.name() == name)
-    }
-
     /// Whether policy treats it as raw telemetry, which goes only to named hubs.
     pub const fn is_telemetry(self) -> bool {
         matches!(self, Self::Capture | Self::Sensor)
-    }
-}
-
-impl fmt::Display for AttachmentKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
     }
 }
 

@@ -9,23 +9,25 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::intake::IntakeError;
+use crate::vocabulary::vocabulary;
 
 /// Largest file. The largest public YARA collections have about 20 MiB.
 pub const FILE_BYTES_MAX: usize = 32 << 20;
 /// The JSON key that identifies a wrapped file.
 pub(super) const KIND_KEY: &str = "cresset_format";
 
-/// What a file holds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum FileKind {
-    /// Sigma rules, correlations and filters.
-    Sigma,
-    /// YARA rules.
-    Yara,
-    /// Any other file. Its content is not interpreted.
-    #[default]
-    File,
+vocabulary! {
+    /// What a file holds. Its name is that of its format, and the type of its units.
+    #[derive(Default)]
+    FileKind {
+        /// Sigma rules, correlations and filters.
+        Sigma = "sigma",
+        /// YARA rules.
+        Yara = "yara",
+        /// Any other file. Its content is not interpreted.
+        #[default]
+        File = "file",
+    }
 }
 
 impl FileKind {
@@ -35,15 +37,6 @@ impl FileKind {
             Self::Sigma => "application/vnd.cresset.sigma+json",
             Self::Yara => "application/vnd.cresset.yara+json",
             Self::File => "application/vnd.cresset.file+json",
-        }
-    }
-
-    /// The name of its format, and the type of its units.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Sigma => "sigma",
-            Self::Yara => "yara",
-            Self::File => "file",
         }
     }
 }

@@ -173,10 +173,7 @@ fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
     let mut parser = Parser::new(text_of(bytes)?, long_levels);
     let value = parser.value(0)?;
     parser.skip_space();
-    match parser.peek() {
-        None => Ok(value),
-        Some(_) => Err(parser.fault(JsonErrorKind::Trailing)),
-    }
+    if parser.peek().is_none() { Ok(value) } else { Err(parser.fault(JsonErrorKind::Trailing)) }
 }
 
 struct Parser<'a> {

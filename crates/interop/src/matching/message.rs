@@ -69,34 +69,24 @@ pub enum MatchBody {
     },
 }
 
-/// Why a hub refuses a query.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MatchRejectionReason {
-    /// The asker has used up its quota for the day.
-    Quota,
-    /// An operator declined the query.
-    Declined,
-    /// The hub makes no offer to the asker.
-    NoOffer,
-    /// The query contains an invalid group element.
-    Invalid,
-    /// A cause that this release does not know.
-    Other,
+cresset_protocol::states! {
+    /// Why a hub refuses a query.
+    #[non_exhaustive]
+    MatchRejectionReason {
+        /// The asker has used up its quota for the day.
+        Quota = "quota",
+        /// An operator declined the query.
+        Declined = "declined",
+        /// The hub makes no offer to the asker.
+        NoOffer = "no-offer",
+        /// The query contains an invalid group element.
+        Invalid = "invalid",
+        /// A cause that this release does not know.
+        Other = "other",
+    }
 }
 
 impl MatchRejectionReason {
-    /// Its name in a message.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Quota => "quota",
-            Self::Declined => "declined",
-            Self::NoOffer => "no-offer",
-            Self::Invalid => "invalid",
-            Self::Other => "other",
-        }
-    }
-
     /// Looks up a cause by name; unknown names give `Other`.
     pub fn from_name(name: &str) -> Self {
         let known = [Self::Quota, Self::Declined, Self::NoOffer, Self::Invalid];

@@ -26,21 +26,23 @@ pub enum PassageKind {
     Description,
 }
 
-/// The kind of a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TopicKind {
-    /// A threat actor or intrusion set.
-    Actor,
-    /// Malware or a tool.
-    Malware,
-    /// A campaign.
-    Campaign,
-    /// A technique of ATT&CK.
-    Technique,
-    /// A vulnerability with a CVE id.
-    Vulnerability,
-    /// Software or a device.
-    Product,
+cresset_protocol::states! {
+    /// The kind of a topic.
+    #[derive(PartialOrd, Ord, Hash)]
+    TopicKind {
+        /// A threat actor or intrusion set.
+        Actor = "actor",
+        /// Malware or a tool.
+        Malware = "malware",
+        /// A campaign.
+        Campaign = "campaign",
+        /// A technique of ATT&CK.
+        Technique = "technique",
+        /// A vulnerability with a CVE id.
+        Vulnerability = "vulnerability",
+        /// Software or a device.
+        Product = "product",
+    }
 }
 
 impl PassageKind {
@@ -61,15 +63,15 @@ impl TopicKind {
     pub const ALL: [Self; 6] =
         [Self::Actor, Self::Malware, Self::Campaign, Self::Technique, Self::Vulnerability, Self::Product];
 
-    /// Its name in keys, requests and responses.
-    pub const fn name(self) -> &'static str {
+    /// The heading of a list of such topics.
+    pub const fn heading(self) -> &'static str {
         match self {
-            Self::Actor => "actor",
-            Self::Malware => "malware",
-            Self::Campaign => "campaign",
-            Self::Technique => "technique",
-            Self::Vulnerability => "vulnerability",
-            Self::Product => "product",
+            Self::Actor => "Actors",
+            Self::Malware => "Malware",
+            Self::Campaign => "Campaigns",
+            Self::Technique => "Techniques",
+            Self::Vulnerability => "Vulnerabilities",
+            Self::Product => "Products",
         }
     }
 

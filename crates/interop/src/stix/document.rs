@@ -21,22 +21,13 @@ const CONTENT: &str = "stix";
 pub(super) const LABELLED: &str = "labelled";
 const ANSWERS: &str = "answers";
 
-/// The top-level structure of a document. Its name is the container unit's type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DocumentShape {
-    /// A bundle, or a TAXII envelope, which is converted to a bundle.
-    Bundle,
-    List,
-    Object,
-}
-
-impl DocumentShape {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Bundle => "bundle",
-            Self::List => "list",
-            Self::Object => "object",
-        }
+cresset_protocol::states! {
+    /// The top-level structure of a document. Its name is the container unit's type.
+    pub(super) enum DocumentShape {
+        /// A bundle, or a TAXII envelope, which is converted to a bundle.
+        Bundle = "bundle",
+        List = "list",
+        Object = "object",
     }
 }
 

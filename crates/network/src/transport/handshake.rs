@@ -68,6 +68,12 @@ impl LocalCredentials {
         let fitting = self.authentication_keys.iter().find(|(public, _)| Some(public) == expected);
         fitting.or(self.authentication_keys.first()).map(|(_, name)| name.clone())
     }
+
+    async fn sign(&self, name: KeyName, message: Vec<u8>) -> Result<MlDsa65Signature, HandshakeError> {
+        let keys = self.keys.clone();
+        let signed = tokio::task::spawn_blocking(move || keys.sign_ml_dsa_65(&name, &message)).await;
+        Ok(signed.map_err(|_| HandshakeError::Session)??)
+    }
 }
 
 impl Handshaker {
@@ -154,14 +160,6 @@ impl Handshaker {
                 Ok(peer)
             }
         }
-    }
-}
-
-impl LocalCredentials {
-    async fn sign(&self, name: KeyName, message: Vec<u8>) -> Result<MlDsa65Signature, HandshakeError> {
-        let keys = self.keys.clone();
-        let signed = tokio::task::spawn_blocking(move || keys.sign_ml_dsa_65(&name, &message)).await;
-        Ok(signed.map_err(|_| HandshakeError::Session)??)
     }
 }
 

@@ -161,10 +161,7 @@ fn check_issuer(issuer: &Certificate, below: &Certificate) -> Result<(), Profile
         return Err(ProfileError::Issuer);
     }
     let key = subject_key(issuer)?.ok_or(ProfileError::KeyIdentifier)?;
-    match authority_key(below)? {
-        Some(named) if named == key => Ok(()),
-        _ => Err(ProfileError::KeyIdentifier),
-    }
+    if authority_key(below)? == Some(key) { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
 }
 
 /// RFC 5280 section 4.2.1.10: name constraints must not be empty, and DNS names must not start with a dot.

@@ -53,32 +53,19 @@ impl Default for GatewayConfig {
     }
 }
 
-/// A format whose objects can be converted to events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum EventFormat {
-    /// STIX documents.
-    Stix,
-    /// CSAF advisories.
-    Csaf,
-    /// Batches of IntelMQ events.
-    Intelmq,
-    /// YARA rules.
-    Yara,
-    /// Sigma rules.
-    Sigma,
-}
-
-impl EventFormat {
-    /// Its name in the configuration and in the registry of formats.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Stix => "stix",
-            Self::Csaf => "csaf",
-            Self::Intelmq => "intelmq",
-            Self::Yara => "yara",
-            Self::Sigma => "sigma",
-        }
+cresset_hub::states! {
+    /// A format whose objects can be converted to events, named as in the registry of formats.
+    EventFormat {
+        /// STIX documents.
+        Stix = "stix",
+        /// CSAF advisories.
+        Csaf = "csaf",
+        /// Batches of IntelMQ events.
+        Intelmq = "intelmq",
+        /// YARA rules.
+        Yara = "yara",
+        /// Sigma rules.
+        Sigma = "sigma",
     }
 }
 

@@ -190,8 +190,5 @@ impl IntoResponse for HttpError {
 pub(crate) async fn render_errors(State(formats): State<ErrorFormats>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = next.run(request).await;
-    match response.extensions().get::<HttpError>() {
-        Some(error) => formats.render(error, &path),
-        None => response,
-    }
+    response.extensions().get::<HttpError>().map(|error| formats.render(error, &path)).unwrap_or(response)
 }

@@ -32,10 +32,7 @@ impl<'a> CaseTableReader<'a> {
     /// Fails if the table has a key that was never read.
     pub(super) fn end(self) -> Result<(), CaseError> {
         let unknown = self.values.into_iter().flat_map(Map::keys).find(|key| !self.known.contains(&key.as_str()));
-        match unknown {
-            Some(key) => Err(CaseError::Unknown { name: self.name(key), known: self.known.join(", ") }),
-            None => Ok(()),
-        }
+        unknown.map_or(Ok(()), |key| Err(CaseError::Unknown { name: self.name(key), known: self.known.join(", ") }))
     }
 
     pub(super) fn missing(&self, key: &str) -> CaseError {

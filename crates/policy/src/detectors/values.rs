@@ -188,10 +188,7 @@ const TOKEN_CHARS_MIN: usize = 12;
 
 /// Strips the URL scheme, so that defanged `hxxps://` matches `https://`.
 fn without_scheme(value: &str) -> &str {
-    match value.split_once("://") {
-        Some((scheme, rest)) if !scheme.contains([' ', '/', '.']) => rest,
-        _ => value,
-    }
+    value.split_once("://").filter(|(scheme, _)| !scheme.contains([' ', '/', '.'])).map_or(value, |(_, rest)| rest)
 }
 
 fn without_legal_form(name: &str) -> Option<&str> {

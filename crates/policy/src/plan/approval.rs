@@ -6,9 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::ids::{PlanDigest, RosterDigest, UnixSeconds};
+use cresset_protocol::{codec, domain};
 use thiserror::Error;
 
 use crate::decision::Rule;

@@ -217,10 +217,8 @@ fn new_or(inserted: bool, what: &'static str) -> Result<(), RosterBodyError> {
 
 fn check_domains(body: &RosterBody) -> Result<(), RosterBodyError> {
     let mut domains = BTreeSet::new();
-    for hub in body.hubs.iter().filter(|hub| hub.status.in_standing()) {
-        new_or(domains.insert(&hub.domain), "domain")?;
-    }
-    Ok(())
+    let mut in_standing = body.hubs.iter().filter(|hub| hub.status.in_standing());
+    in_standing.try_for_each(|hub| new_or(domains.insert(&hub.domain), "domain"))
 }
 
 fn check_countries(body: &RosterBody) -> Result<(), RosterBodyError> {

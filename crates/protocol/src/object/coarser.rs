@@ -145,10 +145,7 @@ fn network(text: &str) -> Option<String> {
 }
 
 fn without_port(text: &str) -> &str {
-    match text.split_once('|') {
-        Some((address, port)) if port.parse::<u16>().is_ok() => address,
-        _ => text,
-    }
+    text.split_once('|').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(text, |(address, _)| address)
 }
 
 fn mail_domain(text: &str) -> Option<String> {

@@ -58,10 +58,7 @@ pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut field
     };
     match alerts.send(&AlertAuthor::in_console(&viewer.account), alert).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
-        Err(error) => {
-            reject(&mut fields, error)?;
-            new_page(&viewer, fields)
-        }
+        Err(error) => reject(&mut fields, error).and_then(|()| new_page(&viewer, fields)),
     }
 }
 
@@ -87,10 +84,7 @@ pub(super) async fn update(State(alerts): Alerts, viewer: Viewer, Path(id): Path
     };
     match alerts.update(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, update).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
-        Err(error) => {
-            reject(&mut fields, error)?;
-            update_page(&viewer, entry, fields)
-        }
+        Err(error) => reject(&mut fields, error).and_then(|()| update_page(&viewer, entry, fields)),
     }
 }
 

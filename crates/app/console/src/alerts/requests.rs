@@ -63,10 +63,7 @@ pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut field
     let message = MessageForm { kind, about, unit, label, text: prose(&fields, "text"), to: fields.all("to") };
     match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
-        Err(error) => {
-            reject(&mut fields, error)?;
-            ask_page(&viewer, fields)
-        }
+        Err(error) => reject(&mut fields, error).and_then(|()| ask_page(&viewer, fields)),
     }
 }
 

@@ -174,15 +174,7 @@ impl TopicNameList {
     }
 
     pub(super) fn heading(&self) -> &'static str {
-        match self.kind {
-            Some(TopicKind::Actor) => "Actors",
-            Some(TopicKind::Malware) => "Malware",
-            Some(TopicKind::Campaign) => "Campaigns",
-            Some(TopicKind::Technique) => "Techniques",
-            Some(TopicKind::Vulnerability) => "Vulnerabilities",
-            Some(TopicKind::Product) => "Products",
-            None => "Tags",
-        }
+        self.kind.map_or("Tags", TopicKind::heading)
     }
 }
 

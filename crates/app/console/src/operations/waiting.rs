@@ -6,32 +6,23 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::release::ReleaseOptions;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PendingKind {
-    /// An object from another hub that was held for review on arrival.
-    Received,
-    /// An object of this hub that is held for review, for example because its label is unclear.
-    Review,
-    /// A document that an account submitted.
-    Contribution,
-    /// A plan that was made in the console and is not released yet.
-    Plan,
-    /// A delayed publish that can still be cancelled.
-    Hold,
+cresset_hub::states! {
+    pub(crate) enum PendingKind {
+        /// An object from another hub that was held for review on arrival.
+        Received = "received",
+        /// An object of this hub that is held for review, for example because its label is unclear.
+        Review = "reviews",
+        /// A document that an account submitted.
+        Contribution = "contributions",
+        /// A plan that was made in the console and is not released yet.
+        Plan = "plans",
+        /// A delayed publish that can still be cancelled.
+        Hold = "holds",
+    }
 }
 
 impl PendingKind {
     pub(crate) const ALL: [Self; 5] = [Self::Received, Self::Review, Self::Contribution, Self::Plan, Self::Hold];
-
-    pub(crate) const fn slug(self) -> &'static str {
-        match self {
-            Self::Received => "received",
-            Self::Review => "reviews",
-            Self::Contribution => "contributions",
-            Self::Plan => "plans",
-            Self::Hold => "holds",
-        }
-    }
 
     pub(crate) const fn label(self) -> &'static str {
         match self {
@@ -43,7 +34,7 @@ impl PendingKind {
     }
 
     pub(crate) fn path(self, id: u64) -> String {
-        format!("/release/{}/{id}", self.slug())
+        format!("/release/{}/{id}", self.name())
     }
 }
 

@@ -72,6 +72,6 @@ impl CasePage {
     }
 
     fn is(&self, slug: &str) -> bool {
-        self.item.kind.slug() == slug
+        self.item.kind.name() == slug
     }
 }

@@ -86,7 +86,7 @@ pub(super) async fn act(
 }
 
 fn item(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageError> {
-    let kind = PendingKind::ALL.into_iter().find(|kind| kind.slug() == queue);
+    let kind = PendingKind::ALL.into_iter().find(|kind| kind.name() == queue);
     kind.zip(id.parse().ok()).ok_or_else(PageError::not_found)
 }
 
@@ -154,7 +154,7 @@ impl PendingItemAction {
         Ok(match self {
             Self::Decide(decision, reason) => {
                 queue.decide(reader, kind, id, decision, &reason)?;
-                let done = if decision == QueueDecision::Admit { "admitted" } else { kind.slug() };
+                let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
                 ActionResult::See(format!("/release?done={done}"))
             }
             Self::Plan(source, terms) => {

@@ -13,6 +13,7 @@ use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, p
 
 /// How long each `--follow` request waits for a change. Short, because a hub waits for open requests when it shuts down.
 const FOLLOW_WAIT_S: u64 = 2;
+const ROUTE: &str = "/v1/objects";
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
@@ -46,7 +47,7 @@ pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) ->
     if arguments.follow {
         return follow(client, arguments, output);
     }
-    let page = fetch(client, arguments.query().with("cursor", arguments.cursor.as_ref()))?;
+    let page: ListResponse = client.get_with(ROUTE, arguments.query().with("cursor", arguments.cursor.as_ref()))?;
     output.finish(&page, |page| text(page, arguments))
 }
 
@@ -54,7 +55,7 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
     let (mut objects, mut after) = match &arguments.cursor {
         Some(cursor) => (Vec::new(), cursor.clone()),
         None => {
-            let page = fetch(client, arguments.query())?;
+            let page: ListResponse = client.get_with(ROUTE, arguments.query())?;
             if page.next.is_some() {
                 eprintln!("Older objects are left out; `cresset list` pages through them.");
             }
@@ -65,7 +66,8 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
     let mut wait_s = 0;
     loop {
-        let page = fetch(client, arguments.query().with("after", Some(&after)).with("wait_s", Some(wait_s)))?;
+        let page: ListResponse =
+            client.get_with(ROUTE, arguments.query().with("after", Some(&after)).with("wait_s", Some(wait_s)))?;
         objects.extend(page.objects);
         for object in objects.drain(..) {
             lines += &match output.json {
@@ -80,10 +82,6 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
         }
         (after, wait_s) = (page.next.unwrap_or(page.latest), FOLLOW_WAIT_S);
     }
-}
-
-fn fetch(client: &ControlClient, query: QueryStringBuilder) -> Result<ListResponse, CommandError> {
-    Ok(client.get_with("/v1/objects", query)?)
 }
 
 impl ListArguments {

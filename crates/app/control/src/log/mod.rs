@@ -153,10 +153,7 @@ impl LogQueryService {
     fn leaf_summary(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
         let opening = self.store.logs.opening(log, index).ok().flatten()?;
         let record = cresset_protocol::log::kinds::RecordKind::of_share(&opening.share)?;
-        Some(match kind {
-            LeafKind::Private => format!("{record:?}"),
-            _ => format!("{record:?}, opening held"),
-        })
+        Some(if kind == LeafKind::Private { format!("{record:?}") } else { format!("{record:?}, opening held") })
     }
 
     pub fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {

@@ -59,10 +59,8 @@ type ConversionResult = Result<Option<(Value, Vec<Loss>)>, RebuildError>;
 fn bundle(formats: &Formats, view: &VerifiedView) -> ConversionResult {
     let StixObjects { objects, losses } = to_stix(formats, view)?;
     let versions: BTreeSet<&str> = objects.iter().map(|object| object.spec_version).collect();
-    let mut values = Vec::with_capacity(objects.len());
-    for object in &objects {
-        values.push(serde_json::from_str::<Value>(&object.json).map_err(|_| RebuildError::Number)?);
-    }
+    let values = objects.iter().map(|object| serde_json::from_str::<Value>(&object.json));
+    let values = values.collect::<Result<Vec<_>, _>>().map_err(|_| RebuildError::Number)?;
     let mut bundle = json!({ "type": "bundle", "id": format!("bundle--{}", uuid::Uuid::new_v4()), "objects": values });
     // In STIX 2.0 the bundle states the version, and not its objects.
     if let Some(members) = bundle.as_object_mut().filter(|_| versions == BTreeSet::from(["2.0"])) {

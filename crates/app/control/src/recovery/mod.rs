@@ -70,8 +70,7 @@ async fn generation(State(lifecycle): State<Arc<LifecycleService>>, body: Body) 
         GenerationReason::KeyCompromise => EndReason::KeyCompromise,
         GenerationReason::Planned => EndReason::Planned,
     };
-    let next = succession::request(&lifecycle, &*lifecycle.keys, reason).await;
-    let next = next.map_err(ServiceError::internal)?;
+    let next = succession::request(&lifecycle, &*lifecycle.keys, reason).await.map_err(ServiceError::internal)?;
     Ok(Json(GenerationResponse {
         origin: next.manifest.value().origin.to_string(),
         log_id: LogManifest::log_id(&next.manifest).to_string(),

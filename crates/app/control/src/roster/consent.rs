@@ -46,8 +46,7 @@ async fn consent(
     let answer = say(log, uid, version, successor);
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
     let order = format!("agree to roster version {version} without the old quorum");
-    let record = serde_json::to_vec(&OperatorActionRecord { order, by });
-    let record = record.map_err(ServiceError::internal)?;
+    let record = serde_json::to_vec(&OperatorActionRecord { order, by }).map_err(ServiceError::internal)?;
     logs.store.policies.put_access(&record)?;
     if answer.until.is_some() {
         return Ok(Json(answer));

@@ -48,8 +48,7 @@ async fn one(State(control): RouteState, Params(query): Params<SearchQuery>) -> 
 }
 
 async fn many(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
-    let order = read_json(body, ORDER_BYTES_MAX).await?;
-    search(&control, order)
+    search(&control, read_json(body, ORDER_BYTES_MAX).await?)
 }
 
 fn search(control: &ValueSearchService, order: ValueSearchRequest) -> ApiResult<SearchResponse> {

@@ -30,11 +30,10 @@ const REDIRECTS_MAX: usize = 5;
 /// After this many consecutive unanswered requests to a third-party server, its other files fail without waiting for a timeout.
 const MISSES_MAX: usize = 8;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct ProviderMetadata {
-    #[serde(default)]
     distributions: Vec<Distribution>,
-    #[serde(default)]
     public_openpgp_keys: Vec<ListedKey>,
 }
 

@@ -1,19 +1,19 @@
 //! Names and types of the columns. `deploy/lake/trino.sql` repeats them, and a test compares the two.
 
-use serde::{Deserialize, Serialize};
-
 use self::ColumnKind::{Flag, Integer, Text, Time, Word};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Table {
-    Objects,
-    Observables,
-    Sightings,
-    IntelmqEvents,
-    Alerts,
-    Provenance,
-    Topics,
+cresset_hub::states! {
+    /// A table, whose name is also that of its directory.
+    #[derive(PartialOrd, Ord)]
+    pub(crate) enum Table {
+        Objects = "objects",
+        Observables = "observables",
+        Sightings = "sightings",
+        IntelmqEvents = "intelmq_events",
+        Alerts = "alerts",
+        Provenance = "provenance",
+        Topics = "topics",
+    }
 }
 
 /// The type of a column. Every column may be null.
@@ -57,19 +57,6 @@ impl Table {
         Self::Provenance,
         Self::Topics,
     ];
-
-    /// The name of the table and of its directory.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Objects => "objects",
-            Self::Observables => "observables",
-            Self::Sightings => "sightings",
-            Self::IntelmqEvents => "intelmq_events",
-            Self::Alerts => "alerts",
-            Self::Provenance => "provenance",
-            Self::Topics => "topics",
-        }
-    }
 
     pub(super) fn columns(self) -> impl Iterator<Item = Column> {
         let own: &[Column] = match self {

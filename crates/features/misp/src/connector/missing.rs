@@ -107,7 +107,7 @@ fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<
 
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
 async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
-    let detail = format!("{} on the server", entry.outcome.code());
+    let detail = format!("{} on the server", entry.outcome.name());
     let order = connector.order(event, &detail);
     let publisher = connector.publisher.clone();
     let withdrawals = connector.events.withdrawals.clone();

@@ -56,10 +56,7 @@ impl MispConnector {
             report.outcome()?;
             // An idle push has not contacted the server, so it does not clear an earlier failure.
             let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
-            match self.handle.failure() {
-                Some(failure) if is_idle => Err(failure.into()),
-                _ => Ok(()),
-            }
+            self.handle.failure().filter(|_| is_idle).map_or(Ok(()), |failure| Err(failure.into()))
         };
         // The report has the error.
         let _ = self.handle.run_now(command).await;

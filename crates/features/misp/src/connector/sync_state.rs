@@ -313,7 +313,7 @@ impl SyncState {
 
     pub(super) fn outcomes(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
-        self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.code().to_owned()).or_default() += 1);
+        self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.name().to_owned()).or_default() += 1);
         counts
     }
 
@@ -336,7 +336,7 @@ fn shard_name(shard: usize) -> String {
 }
 
 fn event_outcome(event: &ObjectUuid, entry: &SyncEntry) -> EventOutcome {
-    let outcome = entry.outcome.code().to_owned();
+    let outcome = entry.outcome.name().to_owned();
     EventOutcome { uuid: event.hyphenated(), outcome, detail: entry.detail.clone() }
 }
 

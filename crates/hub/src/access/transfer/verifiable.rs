@@ -160,29 +160,7 @@ impl TransferReader<'_> {
         let least = found.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
         Ok(least.map(|(tlp, _, publication)| (tlp, publication)))
     }
-}
 
-/// Replaces hidden fields, and units without a visible field, with their hashes.
-fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: FieldVisibilityFilter<'_>) -> Option<Vec<u8>> {
-    let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
-        Some(field) => stays(number, unit, field),
-        None => unit.attributes.iter().any(|field| stays(number, unit, field)),
-    };
-    if let (Some(digest), Some(seed)) = (whole.native_digest(), whole.seed()) {
-        drop(payload);
-        let tree = AttributeTree::from_units(whole.units(), *digest, seed.clone()).ok()?;
-        return Some(tree.view_attributes(&keep).ok()?.to_bytes());
-    }
-    // The callback runs once per unit, in order and before the unit's fields.
-    let seen = Cell::new(0_usize);
-    let numbered = |unit: &Unit, field: Option<&Attribute>| {
-        seen.set(seen.get() + usize::from(field.is_none()));
-        keep(seen.get().saturating_sub(1), unit, field)
-    };
-    redact_attributes(&payload, whole.share(), &numbered).ok()
-}
-
-impl TransferReader<'_> {
     /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
     /// have lost the record of its delivery, and it must be withdrawn if the current version is stricter.
     pub fn possibly_delivered(
@@ -212,4 +190,24 @@ impl TransferReader<'_> {
         }
         Ok(None)
     }
+}
+
+/// Replaces hidden fields, and units without a visible field, with their hashes.
+fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: FieldVisibilityFilter<'_>) -> Option<Vec<u8>> {
+    let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
+        Some(field) => stays(number, unit, field),
+        None => unit.attributes.iter().any(|field| stays(number, unit, field)),
+    };
+    if let (Some(digest), Some(seed)) = (whole.native_digest(), whole.seed()) {
+        drop(payload);
+        let tree = AttributeTree::from_units(whole.units(), *digest, seed.clone()).ok()?;
+        return Some(tree.view_attributes(&keep).ok()?.to_bytes());
+    }
+    // The callback runs once per unit, in order and before the unit's fields.
+    let seen = Cell::new(0_usize);
+    let numbered = |unit: &Unit, field: Option<&Attribute>| {
+        seen.set(seen.get() + usize::from(field.is_none()));
+        keep(seen.get().saturating_sub(1), unit, field)
+    };
+    redact_attributes(&payload, whole.share(), &numbered).ok()
 }

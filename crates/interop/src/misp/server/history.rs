@@ -45,7 +45,7 @@ pub struct EventHistory {
     restricted_in: Option<u64>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct ElementHistory {
     list: &'static str,
     parent: Option<ObjectUuid>,
@@ -193,13 +193,8 @@ impl EventHistory {
             parent,
             timestamp: stated,
             content,
-            seen_in: 0,
-            changed_in: 0,
             level: level_of(fields),
-            has_file: false,
-            was_deleted: false,
-            tags: Vec::new(),
-            template: None,
+            ..ElementHistory::default()
         });
         if element.content != content {
             element.timestamp = stated.max(element.timestamp.saturating_add(1));

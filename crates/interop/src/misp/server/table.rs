@@ -137,10 +137,7 @@ fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Field
         "event_source_org" => organisation("Orgc"),
         "event_tag" => Vec::from_iter(tag_names(event)).join(","),
         "event_id" => text(attribute, "event_id"),
-        other => match other.strip_prefix("event_") {
-            Some(key) => text(event, key),
-            None => text(attribute, other),
-        },
+        other => other.strip_prefix("event_").map_or_else(|| text(attribute, other), |key| text(event, key)),
     }
 }
 

@@ -18,32 +18,34 @@ pub struct Element<'e> {
     pub(super) path: Vec<(ElementKind, ObjectUuid)>,
 }
 
-/// The kind of an element in a MISP event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
-pub enum ElementKind {
-    /// The event itself.
-    Event,
-    /// An attribute, alone or in an object.
-    Attribute,
-    /// An object.
-    Object,
-    /// An event report.
-    Report,
-    /// A reference from an object to another element.
-    Reference,
-    /// A proposal to add, change or delete an attribute.
-    Proposal,
-    /// An analyst's note.
-    Note,
-    /// An analyst's opinion.
-    Opinion,
-    /// An analyst's relationship between two elements.
-    Relationship,
-    /// A galaxy, with those of its clusters that are used here.
-    Galaxy,
-    /// A galaxy cluster.
-    Cluster,
+cresset_protocol::states! {
+    /// The kind of an element in a MISP event.
+    #[derive(PartialOrd, Ord, Hash)]
+    #[non_exhaustive]
+    ElementKind {
+        /// The event itself.
+        Event = "Event",
+        /// An attribute, alone or in an object.
+        Attribute = "Attribute",
+        /// An object.
+        Object = "Object",
+        /// An event report.
+        Report = "EventReport",
+        /// A reference from an object to another element.
+        Reference = "ObjectReference",
+        /// A proposal to add, change or delete an attribute.
+        Proposal = "ShadowAttribute",
+        /// An analyst's note.
+        Note = "Note",
+        /// An analyst's opinion.
+        Opinion = "Opinion",
+        /// An analyst's relationship between two elements.
+        Relationship = "Relationship",
+        /// A galaxy, with those of its clusters that are used here.
+        Galaxy = "Galaxy",
+        /// A galaxy cluster.
+        Cluster = "GalaxyCluster",
+    }
 }
 
 impl ElementKind {
@@ -52,19 +54,7 @@ impl ElementKind {
 
     /// MISP's name for it: the key of its list, and the wrapper around a single one.
     pub const fn key(self) -> &'static str {
-        match self {
-            Self::Event => "Event",
-            Self::Attribute => "Attribute",
-            Self::Object => "Object",
-            Self::Report => "EventReport",
-            Self::Reference => "ObjectReference",
-            Self::Proposal => "ShadowAttribute",
-            Self::Note => "Note",
-            Self::Opinion => "Opinion",
-            Self::Relationship => "Relationship",
-            Self::Galaxy => "Galaxy",
-            Self::Cluster => "GalaxyCluster",
-        }
+        self.name()
     }
 
     /// Whether it is a note, an opinion or a relationship.

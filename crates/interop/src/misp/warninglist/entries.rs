@@ -6,43 +6,30 @@ use std::collections::{BTreeSet, HashSet};
 use aho_corasick::AhoCorasick;
 use ipnet::IpNet;
 use regex::{Regex, RegexBuilder};
-use serde::Deserialize;
 
 use super::WarningListError;
 use super::value::ValueForms;
 use crate::observable::{DomainName, Observable};
+use crate::vocabulary::vocabulary;
 
 /// Maximum number of regular expressions per list, because each is tested against every value.
 const EXPRESSIONS_MAX: usize = 1_000;
 /// Maximum memory per compiled expression. Matching time is linear in the value's length.
 const EXPRESSION_BYTES_MAX: usize = 256 << 10;
 
-/// How the entries of a list are compared with a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ListKind {
-    /// The whole value.
-    String,
-    /// A substring of the value.
-    Substring,
-    /// The value's host, or a parent domain.
-    Hostname,
-    /// The network that an address or a smaller network is in.
-    Cidr,
-    /// A regular expression as PHP writes it.
-    Regex,
-}
-
-impl ListKind {
-    /// The value of `type` in a list file.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::String => "string",
-            Self::Substring => "substring",
-            Self::Hostname => "hostname",
-            Self::Cidr => "cidr",
-            Self::Regex => "regex",
-        }
+vocabulary! {
+    /// How the entries of a list are compared with a value.
+    ListKind {
+        /// The whole value.
+        String = "string",
+        /// A substring of the value.
+        Substring = "substring",
+        /// The value's host, or a parent domain.
+        Hostname = "hostname",
+        /// The network that an address or a smaller network is in.
+        Cidr = "cidr",
+        /// A regular expression as PHP writes it.
+        Regex = "regex",
     }
 }
 

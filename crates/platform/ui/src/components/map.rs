@@ -1,7 +1,6 @@
 //! The map of Europe, with shaded countries, positions and areas. Pages put the same facts in a table beside it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use askama::Template;
 use askama::filters::HtmlSafe;
@@ -14,30 +13,20 @@ const COUNTRIES: &str = include_str!("../../assets/europe.txt");
 /// Size of the zoomed view, about 2,000 by 1,200 kilometres. The outlines are too coarse to zoom in further.
 const ZOOMED_SIZE: (f64, f64) = (400.0, 250.0);
 
-/// A status colour. It displays as the CSS class used by the stylesheet and `ui::status`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StatusTone {
-    /// Finished or unknown.
-    Idle,
-    /// Healthy.
-    Ok,
-    /// Neither good nor bad.
-    Info,
-    /// Needs attention.
-    Warn,
-    /// Needs action.
-    Bad,
-}
-
-impl fmt::Display for StatusTone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Idle => "idle",
-            Self::Ok => "ok",
-            Self::Info => "info",
-            Self::Warn => "warn",
-            Self::Bad => "bad",
-        })
+cresset_hub::states! {
+    /// A status colour. It displays as the CSS class used by the stylesheet and `ui::status`.
+    #[derive(PartialOrd, Ord)]
+    StatusTone {
+        /// Finished or unknown.
+        Idle = "idle",
+        /// Healthy.
+        Ok = "ok",
+        /// Neither good nor bad.
+        Info = "info",
+        /// Needs attention.
+        Warn = "warn",
+        /// Needs action.
+        Bad = "bad",
     }
 }
 

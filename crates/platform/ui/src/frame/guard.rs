@@ -80,10 +80,7 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
     let status = response.status().as_u16();
     let ms = started.elapsed().as_millis() as u64;
     tracing::info!(target: "cresset::access", %method, route, %account, status, ms, "console");
-    match response.extensions().get::<PageError>() {
-        Some(error) => render_error(error, &viewer),
-        None => response,
-    }
+    response.extensions().get::<PageError>().map(|error| render_error(error, &viewer)).unwrap_or(response)
 }
 
 async fn secure(mut response: Response) -> Response {

@@ -3,15 +3,16 @@
 use cresset_gateway::accounts::Account;
 use cresset_policy::ClientKind;
 
-/// What an account may do in the console.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// Sees the log, and no content.
-    Auditor,
-    /// A person of the hub's own organisation: sees every page, and the content that policy allows.
-    Analyst,
-    /// An analyst with permission to publish, who can also send and acknowledge alerts, and release and withdraw objects.
-    Operator,
+cresset_protocol::states! {
+    /// What an account may do in the console.
+    Role {
+        /// Sees the log, and no content.
+        Auditor = "Auditor",
+        /// A person of the hub's own organisation: sees every page, and the content that policy allows.
+        Analyst = "Analyst",
+        /// An analyst with permission to publish, who can also send and acknowledge alerts, and release and withdraw objects.
+        Operator = "Operator",
+    }
 }
 
 impl Role {
@@ -22,15 +23,6 @@ impl Role {
             ClientKind::Person => Some(Self::Analyst),
             ClientKind::Auditor => Some(Self::Auditor),
             ClientKind::Organisation | ClientKind::Constituent | ClientKind::Anyone => None,
-        }
-    }
-
-    /// The display name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Auditor => "Auditor",
-            Self::Analyst => "Analyst",
-            Self::Operator => "Operator",
         }
     }
 }

@@ -45,26 +45,16 @@ impl Writer {
         self.lanes.push(now, append);
     }
 
-    pub(super) fn queued(&mut self, ticket: AppendTicket, out: &mut Vec<LogWriterOutput>) {
+    /// Reports whether queueing succeeded. After a failure, the leaves stay in the lane and may still be written.
+    pub(super) fn finish_queueing(&mut self, ticket: AppendTicket, is_queued: bool, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
         if waiting.state == AppendState::Queueing {
-            waiting.state = AppendState::Queued;
+            waiting.state = if is_queued { AppendState::Queued } else { AppendState::Volatile };
         }
         if !waiting.answered {
             waiting.answered = true;
-            out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Queued });
-        }
-    }
-
-    /// Reports the failure to the caller. The leaves stay in the lane and may still be written.
-    pub(super) fn queue_failed(&mut self, ticket: AppendTicket, out: &mut Vec<LogWriterOutput>) {
-        let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
-        if waiting.state == AppendState::Queueing {
-            waiting.state = AppendState::Volatile;
-        }
-        if !waiting.answered {
-            waiting.answered = true;
-            out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Unavailable });
+            let answer = if is_queued { AppendOutcome::Queued } else { AppendOutcome::Unavailable };
+            out.push(LogWriterOutput::Answer { ticket, answer });
         }
     }
 

@@ -105,7 +105,7 @@ impl Writer {
         let at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
             (_, WriterStep::FenceConflict) => return self.halt(out),
-            (_, WriterStep::Queue(ticket)) => return self.queue_failed(ticket, out),
+            (_, WriterStep::Queue(ticket)) => return self.finish_queueing(ticket, false, out),
             (FlushStage::Persisting(flight), WriterStep::Persist)
             | (FlushStage::Fencing(flight), WriterStep::Fence)
             | (FlushStage::Signing(flight), WriterStep::Sign)

@@ -128,7 +128,7 @@ impl Writer {
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
                 self.append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
-            LogWriterInput::Queued(ticket) => self.queued(ticket, &mut out),
+            LogWriterInput::Queued(ticket) => self.finish_queueing(ticket, true, &mut out),
             LogWriterInput::Persisted(head) => self.persisted(head, &mut out),
             LogWriterInput::Fenced(head) => self.fenced(now, head, &mut out),
             LogWriterInput::Signed(note) => self.signed(now, note, &mut out),

@@ -63,11 +63,8 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
 
 fn described(answer: &OrganisationAssets) -> String {
     let mut table = Table::new(2);
-    let mut count = 0;
-    for (kind, _, text) in answer.assets.entries() {
-        table.row([kind.name(), text]);
-        count += 1;
-    }
+    answer.assets.entries().for_each(|(kind, _, text)| table.row([kind.name(), text]));
+    let count = answer.assets.entries().count();
     let sees = match (answer.need_to_know, count) {
         (false, _) => "This account sees no victims, because it has no need to know.",
         (true, 0) => "This account sees all victim data that policy allows.",

@@ -49,9 +49,8 @@ pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) 
         let order = ValueSearchRequest { values: values.to_vec(), limit: arguments.limit };
         let response: SearchResponse = client.post("/v1/search", &order)?;
         unreadable_objects = response.unreadable_objects;
-        let part = response.found;
-        answer.values.extend(part.values);
-        answer.indexing |= part.indexing;
+        answer.values.extend(response.found.values);
+        answer.indexing |= response.found.indexing;
         if arguments.explain {
             let account = arguments.account.clone();
             let min_score = arguments.min_score.unwrap_or(0);

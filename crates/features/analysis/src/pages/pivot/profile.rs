@@ -105,16 +105,8 @@ impl ProfilePage {
 
 fn seen_with(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
     let of_kind = |kind: TopicKind| {
-        let heading = match kind {
-            TopicKind::Actor => "Actors",
-            TopicKind::Malware => "Malware",
-            TopicKind::Campaign => "Campaigns",
-            TopicKind::Technique => "Techniques",
-            TopicKind::Vulnerability => "Vulnerabilities",
-            TopicKind::Product => "Products",
-        };
         let topics = profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name());
-        (heading, Vec::from_iter(topics.map(|topic| PivotLink::new(page, topic))))
+        (kind.heading(), Vec::from_iter(topics.map(|topic| PivotLink::new(page, topic))))
     };
     let values = ("Values", Vec::from_iter(profile.seen_with_values.iter().map(|value| PivotLink::new(page, value))));
     TopicKind::ALL.into_iter().map(of_kind).chain([values]).filter(|(_, links)| !links.is_empty()).collect()

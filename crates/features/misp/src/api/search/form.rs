@@ -35,17 +35,19 @@ const PARAMETERS: [&str; 6] = [
 /// MISP parameters that are accepted and ignored, because this server always behaves that way.
 const ALWAYS: [&str; 4] = ["includeAllTags", "includeAnalystData", "sgReferenceOnly", "disableSiteAdmin"];
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum ReturnFormat {
-    #[default]
-    Json,
-    Csv,
-    /// One value on each line, for block lists.
-    Text,
-    /// Rules for intrusion detection.
-    Suricata,
-    /// A bundle of STIX 2.1.
-    Stix,
+cresset_hub::states! {
+    #[derive(Default)]
+    pub(super) enum ReturnFormat {
+        #[default]
+        Json = "json",
+        Csv = "csv",
+        /// One value on each line, for block lists.
+        Text = "text",
+        /// Rules for intrusion detection.
+        Suricata = "suricata",
+        /// A bundle of STIX 2.1.
+        Stix = "stix2",
+    }
 }
 
 impl ReturnFormat {
@@ -64,16 +66,6 @@ impl ReturnFormat {
     /// Whether the format feeds automated detection, so that PAP and `to_ids` apply.
     pub(super) fn is_for_detection(self) -> bool {
         matches!(self, Self::Text | Self::Suricata)
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Csv => "csv",
-            Self::Text => "text",
-            Self::Suricata => "suricata",
-            Self::Stix => "stix2",
-        }
     }
 }
 
