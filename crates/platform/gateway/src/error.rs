@@ -141,9 +141,8 @@ impl HttpError {
 
     pub(crate) fn render(&self, path: &str) -> Response {
         let message = || self.message.clone();
-        let url = path.to_owned();
         let fields = self.fields.clone();
-        let body = ErrorBody { name: message(), message: message(), errors: message(), url, fields };
+        let body = ErrorBody { name: message(), message: message(), errors: message(), url: path.to_owned(), fields };
         let mut response = (self.status, Json(body)).into_response();
         response.headers_mut().extend(self.headers.iter().cloned());
         response
@@ -191,8 +190,5 @@ impl IntoResponse for HttpError {
 pub(crate) async fn render_errors(State(formats): State<ErrorFormats>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = next.run(request).await;
-    match response.extensions().get::<HttpError>() {
-        Some(error) => formats.render(error, &path),
-        None => response,
-    }
+    response.extensions().get::<HttpError>().map(|error| formats.render(error, &path)).unwrap_or(response)
 }

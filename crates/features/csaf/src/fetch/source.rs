@@ -30,11 +30,10 @@ const REDIRECTS_MAX: usize = 5;
 /// After this many consecutive unanswered requests to a third-party server, its other files fail without waiting for a timeout.
 const MISSES_MAX: usize = 8;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct ProviderMetadata {
-    #[serde(default)]
     distributions: Vec<Distribution>,
-    #[serde(default)]
     public_openpgp_keys: Vec<ListedKey>,
 }
 
@@ -105,7 +104,6 @@ impl<'a> RemoteProvider<'a> {
         Ok(certificates)
     }
 
-    /// Downloads an advisory and verifies its hash and signature.
     pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
         let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
         let missing = |what: &str| match self.config.allow_unsigned {

@@ -140,7 +140,6 @@ impl SyncEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct PullCursor {
-    /// Its entity tag.
     #[n(0)]
     pub(super) etag: Option<String>,
     /// Digest of the rules under which events were rejected.
@@ -161,7 +160,6 @@ pub struct SyncState {
     mark: PullCursor,
     /// Events with a new outcome since the last report.
     changed: BTreeSet<ObjectUuid>,
-    /// Sightings synced since the last report.
     pub(super) sightings: usize,
     pub(super) backlog: Option<PushBacklog>,
     /// Whether the last pull processed the server's whole index.
@@ -315,7 +313,7 @@ impl SyncState {
 
     pub(super) fn outcomes(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
-        self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.code().to_owned()).or_default() += 1);
+        self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.name().to_owned()).or_default() += 1);
         counts
     }
 
@@ -338,7 +336,7 @@ fn shard_name(shard: usize) -> String {
 }
 
 fn event_outcome(event: &ObjectUuid, entry: &SyncEntry) -> EventOutcome {
-    let outcome = entry.outcome.code().to_owned();
+    let outcome = entry.outcome.name().to_owned();
     EventOutcome { uuid: event.hyphenated(), outcome, detail: entry.detail.clone() }
 }
 
