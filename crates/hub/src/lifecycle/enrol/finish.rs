@@ -23,6 +23,7 @@ use super::EnrolError;
 use super::recovery::fingerprint;
 use crate::error::ServiceError;
 use crate::lifecycle::LifecycleService;
+use crate::lifecycle::renewal::certificate::CertificateValidity;
 use crate::lifecycle::renewal::listing::{HeldKeyMaterial, LOG};
 use crate::policy;
 use crate::state::data_dir::{DataDir, DataDirError};
@@ -175,7 +176,19 @@ fn verify(
         return Err(EnrolError::Mismatch(what));
     }
     check_certificates(&chain, entry, &content.certificates, now)?;
-    Ok((chain, content.certificates))
+    // An old packet must not bring back an earlier certificate, which may be for a replaced key.
+    let newer = newer_certificates(data_dir, &content.certificates)
+        .filter(|installed| check_certificates(&chain, entry, installed, now).is_ok());
+    Ok((chain, newer.unwrap_or(content.certificates)))
+}
+
+/// The installed certificate chain, if its leaf was issued after that of `offered`.
+fn newer_certificates(data_dir: &DataDir, offered: &[CertificateDer]) -> Option<Vec<CertificateDer>> {
+    let installed = data_dir.certificates().ok()?;
+    let installed_from = CertificateValidity::read(installed.chain.first()?)?.from;
+    let offered_from = CertificateValidity::read(&offered.first()?.0)?.from;
+    let certificates = installed.chain.into_iter().chain([installed.root]).map(CertificateDer);
+    (installed_from > offered_from).then(|| certificates.collect())
 }
 
 /// Merges the chains: a hub that was enrolled before may know newer rosters than the bundle.

@@ -175,6 +175,21 @@ fn a_request_and_its_welcome_make_a_member() {
 }
 
 #[test]
+fn an_old_welcome_does_not_replace_a_newer_certificate() {
+    let scene = scene();
+    let mut params = hub_params(DOMAIN);
+    params.not_before = rcgen::date_time_ymd(2026, 6, 1);
+    let newer = scene.authority.issue(&params, scene.request.body().tls_key.as_bytes()).to_vec();
+    let mut renewed = scene.bundle();
+    renewed.certificates[0].clone_from(&newer);
+    for bundle in [scene.bundle(), renewed, scene.bundle()] {
+        let welcome = scene.welcome(bundle).to_bytes();
+        finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
+    }
+    assert_eq!(scene.data_dir.certificates().unwrap().chain[0], newer);
+}
+
+#[test]
 fn a_packet_needs_a_welcome_for_this_hub() {
     let scene = scene();
     let read =
