@@ -79,8 +79,14 @@ fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)>
     let country = |code: Option<&str>, name: &str| code.and_then(cresset_cli::country::name).unwrap_or(name).to_owned();
     let mut events = vec![(history.chain.founding().body().issued.0, "The consortium is founded.".to_owned())];
     let mut alike: BTreeMap<(u64, String), BTreeSet<String>> = BTreeMap::new();
-    for term in terms(&history.chain).into_iter().filter(|term| term.standing.kind == MemberKind::Hub) {
-        let what = format!("Listed as {}", term.standing.status);
+    let periods = terms(&history.chain);
+    let new_roots = periods.iter().filter(|term| term.standing.kind == MemberKind::Root).skip(1);
+    events.extend(new_roots.map(|term| (term.since, "The consortium's root key is replaced.".to_owned())));
+    for term in periods.iter().filter(|term| term.standing.kind == MemberKind::Hub) {
+        let what = match term.standing.roles.as_str() {
+            "" => format!("Listed as {}", term.standing.status),
+            roles => format!("Listed as {} (roles: {roles})", term.standing.status),
+        };
         let hub = country(term.standing.country.as_deref(), &term.standing.name);
         alike.entry((term.since, what)).or_default().insert(hub);
     }
