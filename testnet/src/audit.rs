@@ -29,7 +29,7 @@ pub(crate) struct AuditRunResult {
 }
 
 /// Replays bundles. With `until`, requires one other Member State's confirmation up to that time, because a majority needs at least
-/// four hubs.
+/// three hubs.
 pub(crate) fn replay(
     programs: &Programs,
     bundles: &[PathBuf],
