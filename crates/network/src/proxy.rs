@@ -130,7 +130,7 @@ fn read_credentials(path: &Path) -> Result<Zeroizing<String>, ProxyError> {
     File::open(path)
         .and_then(|file| file.take(CREDENTIALS_BYTES_MAX as u64 + 1).read_to_string(&mut text))
         .map_err(|error| ProxyError::UnreadableCredentials(path.to_owned(), error.to_string()))?;
-    let line = text.trim();
+    let line = text.trim_start_matches('\u{feff}').trim();
     if text.len() > CREDENTIALS_BYTES_MAX || !line.contains(':') || line.contains(char::is_control) {
         return Err(ProxyError::InvalidCredentials(path.to_owned()));
     }
