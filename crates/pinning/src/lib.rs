@@ -1,5 +1,7 @@
 //! Authentication of TLS servers that have no certificate from the consortium: PostgreSQL, whatever the gateways connect to, and a
 //! hub's HTTPS API.
+//!
+//! The crate is internal to Cresset's programs: its API may change in any release.
 
 #![warn(missing_docs)]
 
