@@ -3,6 +3,9 @@
 use cresset_protocol::codec;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX};
 use cresset_protocol::membership::enrolment::EnrolmentRequest;
+use cresset_protocol::membership::extensions::RosterExtensions;
+use cresset_protocol::membership::packet::Packet;
+use cresset_protocol::membership::proposals::ProposalMessage;
 use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
 use libfuzzer_sys::fuzz_target;
 
@@ -10,4 +13,7 @@ fuzz_target!(|data: &[u8]| {
     let _ = codec::decode::<SignedRoster>(data, ROSTER_BYTES_MAX);
     let _ = codec::decode::<RosterBody>(data, ROSTER_BYTES_MAX);
     let _ = codec::decode::<EnrolmentRequest>(data, ENROLMENT_BYTES_MAX);
+    let _ = RosterExtensions::of(data);
+    let _ = Packet::from_bytes(data);
+    let _ = ProposalMessage::from_bytes(data);
 });
