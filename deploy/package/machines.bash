@@ -27,6 +27,7 @@ make_network() { # MACHINE MACHINE
     echo "192.0.2.$number $machine.example" >>"$work/hosts"
   done
   ip netns add "$tag-office"
+  ip -n "$tag-office" link set lo up
 }
 
 boot() { # MACHINE [NSPAWN OPTION...]
@@ -79,7 +80,7 @@ shut_down() {
   local status=$? machine
   set +e
   if [ $status -ne 0 ]; then
-    for machine in "${!init[@]}"; do on "$machine" 'journalctl -u cresset -n 20 --no-pager'; done
+    for machine in "${!init[@]}"; do on "$machine" 'journalctl -u cresset -u cresset-desk -n 20 --no-pager'; done
   fi
   kill "${supervisor[@]}"
   wait
