@@ -52,6 +52,7 @@ const TESTS = [
   signin.disablingAnAccountEndsItsSession,
   signin.anAuditorSeesTheLogOnly,
   signin.certificatesAndSingleSignOnWork,
+  duty.anUnreachableHubIsNamedWithTheCause,
 ];
 
 describe("the console", () => {

@@ -108,3 +108,14 @@ export async function anEarlyWarningGoesToTheCsirtsNetwork({ browser, at, ids },
   await shows(page, /Accepted at csirts-network[^]*after awareness/);
   await close(page);
 }
+
+export async function anUnreachableHubIsNamedWithTheCause({ browser, at, ee }) {
+  await ee.stop();
+  const page = await signIn(browser, at, "duty-officer");
+  await page.goto("/health");
+  await shows(page, /EE \S+ is not connected: \S+, last tried \S+: \w/);
+  await shows(page, /agrees with 1 other hub/);
+  await page.goto("/consortium");
+  await shows(page, /Estonia[^]*last tried/);
+  await close(page);
+}

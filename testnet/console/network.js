@@ -50,6 +50,11 @@ class Hub {
     return eventually(`${uuid} arrives`, () => this.cresset("show", uuid));
   }
 
+  /** Stops the hub. */
+  stop() {
+    return testnet("hub", "--dir", this.network, this.country, "stop");
+  }
+
   /** Adds to the end of the configuration, at first `[console]`, and makes the hub read it. */
   reconfigure(text) {
     return testnet("hub", "--dir", this.network, this.country, "configure", text);

@@ -39,26 +39,28 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         network.restart(ESTONIA)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
         wait_for_text(&mut network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
+        wait_for_text(&mut network, AUSTRIA, "peers", 0, "the clock of EE is 20 min ahead")?;
         network.stop(LUXEMBOURG)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 0, "either clock may be wrong")
     })?;
     story.step("Estonia reaches nobody, and says why", || {
         network.stop(AUSTRIA)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "no other hub is connected")?;
-        wait_for_text(&mut network, ESTONIA, "peers", 0, &format!(":{}, last tried", topology.hubs[AUSTRIA].port))
+        let attempt = format!(":{}, last tried", topology.hubs[AUSTRIA].port);
+        wait_for_text(&mut network, ESTONIA, "doctor", 1, &attempt)?;
+        wait_for_text(&mut network, ESTONIA, "peers", 0, &attempt)
     })?;
     story.step("A roster of five days expires", || {
         let roster = founding::change_roster(&programs, &topology, &consortium, 2, &["--renew", "--days", "5"])?;
         network.hub(ESTONIA).import_roster(&roster)?;
         wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expires on")?;
+        wait_for_log(&mut network, "the roster expires on")?;
         network.stop(ESTONIA)?;
         clock.set_ahead(25)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "the roster expired on")?;
         network.restart(ESTONIA)?;
         wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expired on")?;
-        network.wait(ESTONIA, "a line in the service log", DEADLINE, |hub| {
-            Ok(std::fs::read_to_string(hub.site.log())?.contains("the roster expired on").then_some(()))
-        })
+        wait_for_log(&mut network, "the roster expired on")
     })?;
     network.stop_all()
 }
@@ -85,8 +87,20 @@ fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     wait_for_text(network, AUSTRIA, "--json status", 0, "\"queued\": []")
 }
 
+fn wait_for_log(network: &mut Network<'_>, expected: &str) -> Result<()> {
+    network.wait(ESTONIA, &format!("`{expected}` in the service log"), DEADLINE, |hub| {
+        Ok(std::fs::read_to_string(hub.site.log())?.contains(expected).then_some(()))
+    })
+}
+
 /// Waits until a command ends with `code` and prints `expected`, wherever its lines are wrapped.
-fn wait_for_text(network: &mut Network<'_>, hub: usize, command: &str, code: i32, expected: &str) -> Result<()> {
+pub(super) fn wait_for_text(
+    network: &mut Network<'_>,
+    hub: usize,
+    command: &str,
+    code: i32,
+    expected: &str,
+) -> Result<()> {
     network.wait(hub, &format!("`{command}` to say `{expected}`"), DEADLINE, |hub| {
         let text = String::from_utf8(hub.run(&Vec::from_iter(command.split(' ')), &[code])?.stdout)?;
         ensure!(Vec::from_iter(text.split_whitespace()).join(" ").contains(expected), "it says:\n{text}");

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use cresset_test_support::ports;
 use serde_json::{Value, json};
 
+use super::diagnosis::wait_for_text;
 use crate::attachment::{SparseTestFile, wait_for_manifest};
 use crate::eventually::eventually;
 use crate::hub::NOT_FOUND;
@@ -38,7 +39,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let luxembourg = &topology.hubs[LUXEMBOURG];
     let carrier = &topology.hubs[CARRIER];
     let port = ports::take()?;
-    let squid = start_squid(directory, port, carrier.port)?;
+    let desk_port = ports::take()?;
+    let squid = start_squid(directory, port, carrier.port, desk_port)?;
+    let desk = founding::open_desk(&programs, &topology, &consortium, desk_port, DaemonLifetime::Story)?;
+    austria.append_config(&format!("[certificate]\ndesk = \"127.0.0.1:{desk_port}\""))?;
     let credentials = austria.directory.join("proxy.credentials");
     std::fs::write(&credentials, "hub:wrong\n")?;
     only_dial(
@@ -48,11 +52,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     only_dial(luxembourg, "")?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
 
-    story.step("Squid rejects Austria's password, then allows only Estonia's port", || {
+    story.step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
         wait_for_log(austria, "credentials rejected (407)")?;
+        wait_for_log(austria, "automatic renewal fails")?;
         ensure!(network.hub(AUSTRIA).status()?.peers == 0, "Austria went round its proxy");
         std::fs::write(&credentials, "hub:secret\n")?;
         wait_for_log(austria, "access denied (403)")?;
+        wait_for_log(austria, "the issuing service works again")?;
         network
             .wait(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
     })?;
@@ -60,12 +66,15 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         let alert = send_alert(&network)?;
         network.hub(LUXEMBOURG).run(&["alert", "show", &alert], &[NOT_FOUND])?;
         ensure!(wait_for_log(austria, "access denied (403)")? == 1, "the log repeats a cause");
+        wait_for_text(&mut network, AUSTRIA, "peers", 0, "access denied (403)")?;
+        wait_for_text(&mut network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
         Ok(alert)
     })?;
     story.step("The officers make Estonia a carrier, and the alert arrives", || {
         let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
         network.hub(CARRIER).import_roster(&roster)?;
         network.wait_until_connected()?;
+        wait_for_text(&mut network, AUSTRIA, "peers", 0, "connected through EE")?;
         alert_arrives(&mut network, &alert)
     })?;
     story.step("A TLP:RED event reaches Luxembourg alone", || {
@@ -93,6 +102,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         alert_arrives(&mut network, &alert)
     })?;
     network.stop_all()?;
+    desk.stop()?;
     squid.stop()
 }
 
@@ -105,7 +115,7 @@ fn only_dial(site: &HubSite, settings: &str) -> Result<()> {
 }
 
 /// Started by root, Squid changes to a user who cannot open the test's files. It therefore gets none, and `sed` checks the password.
-fn start_squid(directory: &Path, port: u16, allowed_port: u16) -> Result<Daemon> {
+fn start_squid(directory: &Path, port: u16, hub_port: u16, desk_port: u16) -> Result<Daemon> {
     let config = directory.join("squid.conf");
     let text = format!(
         "http_port 127.0.0.1:{port}
@@ -120,7 +130,7 @@ shutdown_lifetime 0 seconds
 auth_param basic program /bin/sed -u -e s/^hub.secret$/OK/ -e t -e s/.*/ERR/
 acl users proxy_auth REQUIRED
 acl hub_address dst -n 127.0.0.1
-acl hub_port port {allowed_port}
+acl hub_port port {hub_port} {desk_port}
 http_access deny !users
 http_access allow CONNECT hub_address hub_port
 http_access deny all

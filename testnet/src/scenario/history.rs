@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
+use super::diagnosis::wait_for_text;
 use crate::consortium::Consortium;
 use crate::founding::{self, GroupPlan, TestPkiAdmin};
 use crate::hub::Hub;
@@ -56,6 +57,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         receives(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
     })?;
     story.step("The group's TLP:AMBER arrives after one approval", || {
+        let waiting = "1 with TLP:AMBER waiting for `cresset history approve demo`";
+        wait_for_text(&mut consortium.network, AT, "history", 0, waiting)?;
+        wait_for_text(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
         consortium.hub(AT).text(&["history"])?.lines().for_each(|line| story.say(line));
         consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
         receives(&mut consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])

@@ -185,15 +185,15 @@ impl<'a> Consortium<'a> {
             Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
         })?;
         let hub = self.network.hub(n);
-        self.work.operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
+        let report = self.work.operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
         self.network.restart(n)?;
         self.network.wait_until_connected()?;
         self.finish_task("Join", 5, 1)?;
-        for (owner, code) in [(n, 0), (AUSTRIA, 9)] {
-            let file = self.topology.hubs[owner].directory.join("recovery.key");
-            hub.run(&["enrol", "check-recovery-key", &file.to_string_lossy()], &[code])?;
-        }
-        Ok(())
+        let [own, foreign] = [n, AUSTRIA].map(|owner| self.topology.hubs[owner].directory.join("recovery.key"));
+        let checked: Value = hub.ask(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
+        let fingerprint = checked["fingerprint"].as_str().context("the recovery key has no fingerprint")?;
+        ensure!(String::from_utf8(report)?.contains(fingerprint), "`enrol finish` does not name the recovery key");
+        hub.run(&["enrol", "check-recovery-key", &foreign.to_string_lossy()], &[9]).map(drop)
     }
 
     /// Changes every key of these hubs in one roster version.
