@@ -3,6 +3,7 @@
 //! See `cresset_protocol::log::bundle` for the layout. The manifest lists the digests of all other files and is written last, so an
 //! interrupted export is not a valid bundle.
 
+mod checkpoints;
 mod increment;
 mod writer;
 
@@ -22,6 +23,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::{TILE_WIDTH, tiles_of};
 
+use self::checkpoints::{CheckpointSelector, key_period_bounds};
 use self::writer::BundleWriter;
 pub use self::writer::{BundleDestination, UnfinishedBundle};
 use crate::error::{Result, StoreError};
@@ -89,6 +91,10 @@ pub struct RecordSelection<'f> {
 
 /// Rows read from the database at a time.
 const ROWS_PER_READ: usize = 1_024;
+
+/// From this leaf on, HEADS leaves are exported without their audit parts, which hold only a blinding value. No verifier needs
+/// them, and they are half of an idle log's audit parts.
+const HEADS_AUDIT_PARTS_END: u64 = 2_048;
 
 impl Store {
     /// Writes an audit bundle into `dir`, which must be empty or absent, and returns its manifest.
@@ -158,7 +164,9 @@ impl Store {
         scope: &BundleScope,
         selection: &mut RecordSelection<'_>,
     ) -> Result<Option<BundledLog>> {
-        let heads = self.heads_over_stored_leaves(&record.id, TreeSize(0), stored)?;
+        let mut selector = CheckpointSelector::new(stored, key_period_bounds(&scope.rosters, &record.id));
+        self.visit_checkpoints(&record.id, TreeSize(0), stored, |head| selector.push(head))?;
+        let heads = selector.finish();
         let Some(newest) = heads.last() else { return Ok(None) };
         let size = newest.head.size;
         let own = record.id == scope.own;
@@ -194,14 +202,19 @@ impl Store {
         Ok(BundledLog { log: record.id, origin, size, own })
     }
 
-    /// The signed checkpoints whose leaves are all stored, ascending. A mirror's newest checkpoint may be ahead of its leaves.
-    fn heads_over_stored_leaves(&self, log: &LogId, mut from: TreeSize, stored: TreeSize) -> Result<Vec<StoredHead>> {
-        let mut heads = Vec::new();
+    /// Visits the checkpoints whose leaves are all stored, ascending. A mirror's newest checkpoint may be ahead of its leaves.
+    fn visit_checkpoints(
+        &self,
+        log: &LogId,
+        mut from: TreeSize,
+        stored: TreeSize,
+        mut visit: impl FnMut(StoredHead),
+    ) -> Result<()> {
         loop {
             let page = self.logs.checkpoints(log, from, ROWS_PER_READ)?;
-            let Some(last) = page.last() else { return Ok(heads) };
+            let Some(last) = page.last() else { return Ok(()) };
             from = TreeSize(last.head.size.0 + 1);
-            heads.extend(page.into_iter().filter(|head| head.head.size <= stored));
+            page.into_iter().filter(|head| head.head.size <= stored).for_each(&mut visit);
         }
     }
 
@@ -226,7 +239,8 @@ impl Store {
         Ok(period.leaves(times))
     }
 
-    /// Writes the files of leaves, headers and openings that overlap `range`. Returns the indexes of the private openings that `selection` excluded.
+    /// Writes the files of leaves, headers and openings that overlap `range`. Returns the indexes whose audit parts are left out:
+    /// those of the private openings that `selection` excluded, and of later HEADS leaves.
     fn export_leaves(
         &self,
         writer: &mut BundleWriter,
@@ -251,6 +265,9 @@ impl Store {
             let mut items = Vec::new();
             for (position, entry) in (0u8..=u8::MAX).zip(entries) {
                 let index = LeafIndex(start + u64::from(position));
+                if selection.is_some() && entry.leaf.kind == LeafKind::Heads && index.0 >= HEADS_AUDIT_PARTS_END {
+                    withheld.insert(index.0);
+                }
                 let mut item = SidecarItem { position, header: entry.header, opening: entry.opening };
                 if let (None, Some(opening), Some(selection)) = (&item.opening, private.remove(&index), &mut selection)
                 {

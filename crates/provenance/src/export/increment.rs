@@ -69,7 +69,11 @@ impl Store {
         let newest = self.logs.head(log)?;
         let stored = self.logs.log_size(log)?;
         match newest {
-            Some(newest) if newest.head.size > stored => Ok(self.heads_over_stored_leaves(log, from, stored)?.pop()),
+            Some(newest) if newest.head.size > stored => {
+                let mut last = None;
+                self.visit_checkpoints(log, from, stored, |head| last = Some(head))?;
+                Ok(last)
+            }
             newest => Ok(newest),
         }
     }
