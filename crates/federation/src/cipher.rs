@@ -80,7 +80,7 @@ impl<W: Write> Write for EncryptingWriter<W> {
         if room > 0 && taken.len() == room {
             let nonce = self.segments.next_nonce();
             let sealed = self.segments.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut self.segment);
-            sealed.map_err(|_| io::Error::other("encryption failed"))?;
+            sealed.map_err(|_| cipher_failed())?;
             self.out.write_all(&self.segment)?;
             self.segment.clear();
         }
@@ -90,6 +90,10 @@ impl<W: Write> Write for EncryptingWriter<W> {
     fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
+}
+
+fn cipher_failed() -> io::Error {
+    io::Error::other("encryption failed")
 }
 
 /// The plaintext of a file, padding included. Anybody can encrypt to a receiver: it proves nothing until it is verified.
