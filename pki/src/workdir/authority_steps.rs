@@ -6,7 +6,7 @@ use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
 
 use super::Workdir;
-use super::outcome::Outcome;
+use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
 use crate::authority::{AuthorityKey, ISSUING_KEY};
 use crate::ceremony::ISSUING;
@@ -33,7 +33,7 @@ pub(super) fn issue_due(
     workdir: &Workdir,
     holder: Keyholder,
     state: &mut ConsortiumState,
-    outcome: &mut Outcome,
+    outcome: &mut StepOutcome,
 ) -> Result<()> {
     if state.certificates.is_issuing_due() && state.certificates.issuing_request.is_none() {
         let request = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
@@ -78,7 +78,7 @@ pub(super) fn issue_due(
 }
 
 /// Certifies the issuing CA's current key again, if it has asked and the root's holder agrees.
-pub(super) fn renew_issuing(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut Outcome) -> Result<()> {
+pub(super) fn renew_issuing(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
     let certificates = &mut state.certificates;
     let (Some(request), Some(root)) = (&certificates.issuing_request, &certificates.root) else { return Ok(()) };
     if !consent::agrees("Has the holder of the issuing CA asked you to certify its present key again?") {

@@ -12,7 +12,7 @@ use toml::{Table, Value};
 use super::inbox::Inbox;
 use super::merge::MergedInput;
 use super::open_items::PendingOffer;
-use super::outcome::Outcome;
+use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
 use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, root_steps, steps};
 use crate::ceremony::{ISSUING, ROOT};
@@ -88,7 +88,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
         None => {}
     }
 
-    let mut outcome = Outcome::default();
+    let mut outcome = StepOutcome::default();
     let pin = match &config {
         Some(config) => {
             let pin = prepare_token(arguments, &mut outcome.done)?;

@@ -5,7 +5,7 @@ use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use super::Workdir;
 use super::inbox::{Inbox, Origin, Source};
 use super::merge::MergedInput;
-use super::outcome::{ANY_HUB, Outcome};
+use super::outcome::{ANY_HUB, StepOutcome};
 use super::state::saved_packet;
 use crate::error::{PacketError, Result};
 use crate::hubs::connect::ConnectArguments;
@@ -48,7 +48,7 @@ pub(super) fn fetch_roster(workdir: &Workdir) -> Result<()> {
 }
 
 /// Posts the holder's packet. If a hub takes it, other officers and hubs no longer need the file.
-pub(super) fn post(workdir: &Workdir, outcome: &mut Outcome) -> Result<()> {
+pub(super) fn post(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
     if !hubs::are_configured() {
         return Ok(());
     }

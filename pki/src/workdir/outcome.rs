@@ -12,7 +12,7 @@ use crate::report::CommandReport;
 pub(super) const ANY_HUB: &str = "any hub";
 
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct StepOutcome {
     pub(super) done: Vec<String>,
     pub(super) warnings: Vec<String>,
     /// Who needs the packet, in order.
@@ -26,7 +26,7 @@ pub(super) struct PacketReader {
     command: String,
 }
 
-impl Outcome {
+impl StepOutcome {
     pub(super) fn add_reader(&mut self, name: &str, command: &str) {
         if self.readers.iter().all(|reader| reader.name != name) {
             self.readers.push(PacketReader { name: name.to_owned(), command: command.to_owned() });

@@ -2,7 +2,7 @@
 
 use cresset_protocol::membership::root_handover::CaCertificates;
 
-use super::outcome::Outcome;
+use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
 use super::tasks::OLD_ROOT;
 use crate::consent;
@@ -11,7 +11,7 @@ use crate::keyholder::Keyholder;
 use crate::root::{handover, review};
 
 /// Offers the holder's key as the next root, unless it is the current one. Creates the key on an empty token.
-pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut Outcome) -> Result<()> {
+pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
     let old = state.certificates.authorities()?;
     let held = handover::held_key(holder)?;
     if held == Some(review::key_of(&old.root)?) {
@@ -39,7 +39,7 @@ pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &m
 }
 
 /// Signs the handover to the offer that the holder confirms. Does nothing unless the holder has the current root key.
-pub(super) fn hand_over(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut Outcome) -> Result<()> {
+pub(super) fn hand_over(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
     if state.new_root.offers.is_empty() {
         return Ok(());
     }

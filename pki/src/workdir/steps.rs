@@ -9,7 +9,7 @@ use cresset_protocol::membership::roster::SignedRoster;
 use super::inbox::Inbox;
 use super::merge::MergedInput;
 use super::officer_steps::OfficerSteps;
-use super::outcome::{ANY_HUB, Outcome};
+use super::outcome::{ANY_HUB, StepOutcome};
 use super::state::ConsortiumState;
 use super::tasks::TaskOverview;
 use super::{HOLDER_FILE, Workdir, authority_steps, online, root_steps};
@@ -42,7 +42,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
     let inbox = Inbox::read(&workdir, &arguments.files)?;
     let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
-    let mut outcome = Outcome::default();
+    let mut outcome = StepOutcome::default();
     if workdir.role == ISSUING
         && arguments.consortium.is_some()
         && let Some(state) = &input.state
@@ -82,7 +82,7 @@ pub(super) fn accept(
     workdir: &Workdir,
     holder: &Keyholder,
     mut input: MergedInput,
-    outcome: &mut Outcome,
+    outcome: &mut StepOutcome,
 ) -> Result<Option<ConsortiumState>> {
     if let Some(state) = input.state.as_ref().filter(|_| workdir.role == ISSUING) {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
@@ -117,7 +117,7 @@ pub(super) fn accept(
 }
 
 /// Completes the outcome with what still waits, and with the key holders who need the packet for it.
-pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut Outcome) -> Result<()> {
+pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
     let overview = TaskOverview::of(workdir, &MergedInput::load(workdir)?)?;
     match &overview.reader {
         Some(role) if overview.needs_init => {
@@ -131,7 +131,7 @@ pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut Outcome) -> R
 }
 
 /// Adds the proposal that a quorum has signed to the chain, and returns the state under the newest roster.
-fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut Outcome) -> Result<ConsortiumState> {
+fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut StepOutcome) -> Result<ConsortiumState> {
     let before = state.roster();
     let mut signed = state.pending.proposals.iter().filter(|proposal| proposal.has_quorum(&before));
     let Some(proposal) = signed.next() else { return Ok(state) };

@@ -34,7 +34,7 @@ pub(super) fn read(
     marked.into_iter().map(restrict).collect()
 }
 
-/// Parses a single-object document and marks it as a release would now.
+/// Parses a single-object document and gives it the markings that it would get if published now.
 pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
     Ok(read_with_warnings(service, format, native)?.object)
 }

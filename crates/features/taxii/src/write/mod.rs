@@ -123,7 +123,8 @@ impl TaxiiWriter {
         Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
     }
 
-    /// The document's owner, if it is the account's organisation. After a restore loses the record, the UUID proves ownership.
+    /// The document's owner, if it is the account's organisation. If a restore lost the record, a UUID that this hub derived for
+    /// the organisation proves ownership.
     fn own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
         let organisation = by.organisation.uuid;
         // The adding account is unknown after a restore, so nobody gets author access.
