@@ -106,7 +106,9 @@ impl LakeTarget for Bucket {
             _ => Ok(()),
         }
     }
+}
 
+impl Bucket {
     fn key(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
     }
