@@ -27,8 +27,8 @@ const INVALID: &str = "is not a network: write it like 198.51.100.0/24, 198.51.1
 /// Consecutive addresses of one family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AddressRange {
-    pub(crate) first: IpAddr,
-    pub(crate) last: IpAddr,
+    first: IpAddr,
+    last: IpAddr,
 }
 
 impl From<IpNet> for AddressRange {

@@ -2,11 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::{IpNet, IpSubnets, Ipv4Net, Ipv4Subnets, Ipv6Subnets};
 
 use super::entry::{ListValue, is_sink};
 use super::hint::TypeHint;
-use crate::assets::AddressRange;
 use crate::observable::{refanged, unwrapped};
 
 /// Longest address, defanged.
@@ -73,7 +72,13 @@ fn with_last_octet(from: IpAddr, last: &str) -> Option<IpAddr> {
 }
 
 fn between(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
-    (from <= to && from.is_ipv4() == to.is_ipv4()).then(|| AddressRange { first: from, last: to }.networks())
+    let networks: IpSubnets = match (from, to) {
+        _ if from > to => return None,
+        (IpAddr::V4(from), IpAddr::V4(to)) => Ipv4Subnets::new(from, to, 0).into(),
+        (IpAddr::V6(from), IpAddr::V6(to)) => Ipv6Subnets::new(from, to, 0).into(),
+        _ => return None,
+    };
+    Some(networks.collect())
 }
 
 /// Reads `a - b` as a range if it stays within one /24 or runs from `.0` to `.255`. Otherwise it may be a connection.
