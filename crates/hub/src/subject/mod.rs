@@ -41,6 +41,7 @@ const SEARCHES_MAX: u64 = 1_024;
 
 /// Searches the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {
+    /// The datasets that [`Self::search`] covers.
     fn datasets(&self) -> &'static [Dataset] {
         &[]
     }
