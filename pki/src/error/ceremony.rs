@@ -53,9 +53,9 @@ impl CeremonyError {
             Self::OtherBefore(_) => {
                 Some("somebody used different files: compare them, delete the step and have it repeated")
             }
-            Self::NotYours(_) => {
-                Some("somebody else did your step: tell all others, delete the file and any packet with it, and repeat the command")
-            }
+            Self::NotYours(_) => Some(
+                "somebody else did your step: tell all others, delete the file and any packet with it, and repeat the command",
+            ),
             Self::Signature(_) | Self::Role { .. } | Self::Act(_) | Self::OtherIssuingKey | Self::NotAsPlanned => Some(
                 "a file was changed, or somebody is cheating: keep the files, and start again with everybody present",
             ),
