@@ -14,7 +14,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::public::{HeadsShare, PublicShare};
 use cresset_protocol::log::record::Blinding;
-use cresset_protocol::log::slot::{Slot, SlotAudit, SlotStatement};
+use cresset_protocol::log::slot::{Slot, SlotAudit};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::heartbeat::{DueLeaf, Heartbeat};
 use cresset_provenance::log_writer::Lane;
@@ -179,16 +179,18 @@ impl HeartbeatWriter {
     /// Writes one leaf of a slot, and returns whether another one has to follow.
     fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
         let queued = fitting(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
-        let statements: Vec<SlotStatement> =
-            queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SHARE_BYTES_MAX).ok()).collect();
-        let seed = Blinding::new(random_bytes()?);
-        let slot = Slot::build(start, &seed, statements.clone())?;
-        let share = codec::encode(&slot.share(Suite::Hybrid2026));
+        let numbers = queued.iter().map(|(number, _)| *number).collect();
+        // A full slot takes megabytes in each of its forms, so each form is consumed by the next.
+        let statements =
+            queued.into_iter().filter_map(|(_, bytes)| codec::decode(&bytes, SHARE_BYTES_MAX).ok()).collect();
         // The auditor gets all of the time slot's receipts. Other hubs get only those about their objects, with inclusion proofs.
-        let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
+        let audit = SlotAudit { seed: Blinding::new(random_bytes()?), statements };
+        let audit_bytes = audit.to_bytes();
+        let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
+        let record = record(codec::encode(&share), audit_bytes)?;
         let backup = opening_backup::next(&self.sync.log, &record.opening)?;
         let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
-        self.append(NewLeaf { statements: queued.into_iter().map(|(number, _)| number).collect(), ..leaf })?;
+        self.append(NewLeaf { statements: numbers, ..leaf })?;
         opening_backup::done(&self.sync.log, &backup)?;
         if !backup.more {
             self.sync.store.cursors.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
