@@ -90,7 +90,8 @@ pub(super) fn run(config: &Config, arguments: &EnrolRequestArguments, output: Ou
     // Validate all arguments before creating any key.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
-    let (country, jurisdiction) = (country(&arguments.country)?, country(jurisdiction)?);
+    let jurisdiction = country(jurisdiction)?;
+    let country = country(&arguments.country)?;
     let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
     let read = |path: &PathBuf| files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster);
     let founding = arguments.founding.as_ref().map(read).transpose()?;
