@@ -86,6 +86,8 @@ domains! {
     ATTRIBUTE = "attribute";
     /// Attribute salts from the version's seed.
     ATTRIBUTE_SALT = "attribute-salt";
+    /// Seeds and padding hashes of the seed tree.
+    SEED_TREE = "seed-tree";
     /// Digest of an object's original document (leaf 0 of its attribute tree).
     NATIVE = "native";
     /// Hello signature inside the transport upgrade.
