@@ -38,6 +38,7 @@ mod serve;
 mod streams;
 mod swarm_task;
 pub mod transport;
+mod views;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,6 +67,7 @@ pub use peers::{DialAttempt, Peer};
 pub use proposals::ProposalHandler;
 pub use routing::Routing;
 pub use serve::{EnvelopeBytes, Serve};
+pub use views::{ViewHandler, ViewRequest};
 
 pub use self::error::NetworkError;
 pub use self::{PeerRosterState as RosterStanding, RequestRejection as Refusal}; // former names

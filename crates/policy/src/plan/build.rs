@@ -39,6 +39,16 @@ pub fn plan_release_in(
     plan_of(engine, audit, units, &domain)
 }
 
+impl ReleaseAudit {
+    /// The views that this table gave of its object, ordered by their recipients. Evaluates no policy.
+    ///
+    /// # Errors
+    /// The object has no container.
+    pub fn planned_views(&self, object: &CtiObject) -> Result<Vec<PlannedView>, PlanError> {
+        Ok(views(self, &planned_units(object)?))
+    }
+}
+
 /// The plan that follows from a decision table.
 pub(super) fn plan_of(
     engine: &Engine,

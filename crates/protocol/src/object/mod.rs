@@ -7,9 +7,11 @@
 pub mod attribute_tree;
 pub mod coarser;
 pub mod cti;
+pub mod diff;
 pub mod layout;
 pub mod marking;
 mod marking_numbers;
+pub mod patch;
 pub mod proven;
 pub mod publish_share;
 pub mod redact;

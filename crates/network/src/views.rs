@@ -1,0 +1,132 @@
+//! Both sides of `/cresset/views/1` (`protocol-spec/24-patches.md`): the whole view for a hub that lacks the base of a patch.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{HubId, LeafIndex, LogId};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::object::patch::PatchTarget;
+use futures::{AsyncWriteExt, StreamExt};
+use libp2p::Stream;
+use minicbor::{Decode, Encode};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use crate::behaviour::VIEWS_PROTOCOL;
+use crate::frame::{self, FrameError};
+use crate::handle::{NetworkHandle, RequestError};
+use crate::messages::RequestRejection;
+use crate::rate_limit::RateLimitedResource;
+use crate::streams::refuse;
+
+/// Time for the other hub to queue the request and build the view.
+const PREPARATION: Duration = Duration::from_secs(180);
+/// The slowest link that is waited for, as for envelopes.
+const BYTES_PER_SECOND_MIN: u64 = 35_000;
+/// A hub sends one request at a time, but its previous stream may still be closing.
+const STREAMS_PER_HUB_MAX: usize = 2;
+/// Views that are in memory at once. More than one hub can occupy.
+const RESPONSES_MAX: usize = STREAMS_PER_HUB_MAX + 1;
+
+/// Asks for the whole view that a leaf has published as a patch.
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ViewRequest {
+    /// The log.
+    #[n(0)]
+    pub log: LogId,
+    /// The PUBLISH leaf.
+    #[n(1)]
+    pub index: LeafIndex,
+    /// The patch's target, which shows that the requester could open the envelope.
+    #[n(2)]
+    pub target: PatchTarget,
+}
+
+impl ViewRequest {
+    fn timeout(&self) -> Duration {
+        PREPARATION + Duration::from_secs(self.target.bytes.min(OBJECT_BYTES_MAX) / BYTES_PER_SECOND_MIN)
+    }
+}
+
+/// Answers other hubs' requests for whole views.
+pub trait ViewHandler: Send + Sync + 'static {
+    /// The view's payload, if this hub may have it. May block.
+    fn whole_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestRejection>;
+}
+
+impl NetworkHandle {
+    /// Fetches the payload of a whole view.
+    ///
+    /// # Errors
+    /// [`RequestError`], with [`RequestError::UnexpectedAnswer`] if the response is not the request's target.
+    pub async fn fetch_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestError> {
+        let mut stream = self.open(hub, VIEWS_PROTOCOL).await?;
+        let response = tokio::time::timeout(request.timeout(), exchange(&mut stream, request)).await;
+        let payload = response.map_err(|_| RequestError::TimedOut)??;
+        let is_target = tokio::task::block_in_place(|| request.target.matches(&payload));
+        if is_target { Ok(payload) } else { Err(RequestError::UnexpectedAnswer) }
+    }
+
+    /// Serves such requests until the future is dropped. Returns at once if a server is already running.
+    pub async fn serve_views(&self, handler: Arc<dyn ViewHandler>) {
+        let Ok(mut incoming) = self.control.clone().accept(VIEWS_PROTOCOL) else { return };
+        let mut running = JoinSet::new();
+        let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+        let responses = Arc::new(Semaphore::new(RESPONSES_MAX));
+        while let Some((peer, stream)) = incoming.next().await {
+            while running.try_join_next().is_some() {}
+            // Dropping a stream resets it.
+            let hub = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub);
+            let Some(hub) = hub.filter(|hub| self.rate_limits.allow(*hub, RateLimitedResource::Streams, 1)) else {
+                continue;
+            };
+            let of_hub = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
+            let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
+            let serving = serve(handler.clone(), responses.clone(), hub, stream);
+            running.spawn(async move {
+                if let Err(error) = serving.await {
+                    tracing::debug!(%hub, %error, "a request for a whole view ended early");
+                }
+                drop(slot);
+            });
+        }
+    }
+}
+
+async fn exchange(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<u8>, RequestError> {
+    frame::write_message(stream, request).await?;
+    let length = loop {
+        match frame::read_message::<_, u64>(stream).await {
+            // Building a large view may take longer than a frame's timeout.
+            Err(FrameError::Stalled) => {}
+            length => break length?,
+        }
+    };
+    if length != request.target.bytes || length > OBJECT_BYTES_MAX {
+        return Err(RequestError::UnexpectedAnswer);
+    }
+    Ok(frame::read_bytes(stream, length).await?)
+}
+
+async fn serve(
+    handler: Arc<dyn ViewHandler>,
+    responses: Arc<Semaphore>,
+    hub: HubId,
+    mut stream: Stream,
+) -> Result<(), FrameError> {
+    let request: ViewRequest = frame::read_message(&mut stream).await?;
+    let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, responses.acquire_owned()).await else {
+        return refuse(&mut stream, RequestRejection::Busy).await;
+    };
+    let response = tokio::task::spawn_blocking(move || handler.whole_view(hub, &request)).await;
+    let payload = match response.unwrap_or(Err(RequestRejection::Failed)) {
+        Ok(payload) => payload,
+        Err(rejection) => return refuse(&mut stream, rejection).await,
+    };
+    frame::put_message(&mut stream, &(payload.len() as u64)).await?;
+    let written = tokio::time::timeout(request.timeout(), frame::write_bytes(&mut stream, &payload)).await;
+    written.map_err(|_| FrameError::Stalled)??;
+    stream.close().await.map_err(FrameError::Io)
+}

@@ -1,0 +1,181 @@
+//! Patches: payloads that build a view from an earlier one (`protocol-spec/24-patches.md`).
+//!
+//! A patch works on encoded payloads and proves nothing. Its result is verified like any other payload.
+
+mod split;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+use zeroize::Zeroizing;
+
+use crate::codec::{self, CodecError};
+use crate::hash::sha256;
+use crate::ids::{LeafIndex, ObjectVersion};
+use crate::limits::OBJECT_BYTES_MAX;
+use crate::object::diff::{Step, diff};
+use split::{EncodedUnit, SplitPayload};
+
+/// Size of an encoded patch. A larger change is sent as a whole view.
+pub const PATCH_BYTES_MAX: usize = 16 << 20;
+
+/// The earlier view that a patch builds on. It is of the same object and in the same log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct PatchBase {
+    /// Its version.
+    #[n(0)]
+    pub version: ObjectVersion,
+    /// Its PUBLISH leaf.
+    #[n(1)]
+    pub index: LeafIndex,
+}
+
+/// Identifies the payload that a patch builds. Only those who can read the patch or that payload know it.
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct PatchTarget {
+    /// The payload's length.
+    #[n(0)]
+    pub bytes: u64,
+    #[cbor(n(1), with = "minicbor::bytes")]
+    digest: [u8; 32],
+}
+
+impl PatchTarget {
+    /// The length and digest of a payload.
+    pub fn of(payload: &[u8]) -> Self {
+        Self { bytes: payload.len() as u64, digest: sha256(&[payload]) }
+    }
+
+    /// Whether this is that payload. The time taken reveals nothing about its digest.
+    pub fn matches(&self, payload: &[u8]) -> bool {
+        self.bytes == payload.len() as u64
+            && aws_lc_rs::constant_time::verify_slices_are_equal(&self.digest, &sha256(&[payload])).is_ok()
+    }
+}
+
+/// The instructions to build a view's payload from that of an earlier view.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+pub struct Patch {
+    /// The earlier view.
+    #[n(9)]
+    pub base: PatchBase,
+    /// The result.
+    #[n(10)]
+    pub target: PatchTarget,
+    #[n(11)]
+    head: ByteVec,
+    #[n(12)]
+    steps: Vec<PatchStep>,
+    #[n(13)]
+    tail: ByteVec,
+}
+
+#[derive(Encode, Decode)]
+enum PatchStep {
+    #[n(0)]
+    Copy {
+        #[n(0)]
+        start: u32,
+        #[n(1)]
+        count: u32,
+        /// The new marking number of the first unit, and of later copied units that shared its marking.
+        #[n(2)]
+        marking: u32,
+    },
+    #[n(1)]
+    Insert(#[n(0)] ByteVec),
+}
+
+/// Whether a payload that begins with these bytes is a patch.
+pub fn is_patch(start: &[u8]) -> bool {
+    // The head of a small map, and the key of the base.
+    matches!(start, [0xa1..=0xb7, 9, ..])
+}
+
+impl Patch {
+    /// Compares two payloads for the same recipients. `None` if either is malformed, or if a unit has gained a restriction, which
+    /// must take effect even at a recipient without the base.
+    pub fn between(base: PatchBase, base_payload: &[u8], payload: &[u8]) -> Option<Self> {
+        let old = SplitPayload::new(base_payload)?;
+        let new = SplitPayload::new(payload)?;
+        if new.restricts(&old) {
+            return None;
+        }
+        let mut steps = Vec::new();
+        let mut numbers: HashMap<u32, u32> = HashMap::new();
+        let mut units = new.units.iter();
+        for step in diff(old.units.iter().map(EncodedUnit::content), new.units.iter().map(EncodedUnit::content)) {
+            match step {
+                Step::Insert(range) => {
+                    let mut bytes = Vec::new();
+                    units.by_ref().take(range.len()).for_each(|unit| unit.write(unit.marking, &mut bytes));
+                    steps.push(PatchStep::Insert(bytes.into()));
+                }
+                Step::Copy(range) => {
+                    for position in range.clone() {
+                        let before = old.units.get(position)?.marking;
+                        let marking = units.next()?.marking;
+                        let is_mapped = numbers.insert(before, marking).unwrap_or(before) == marking;
+                        match steps.last_mut() {
+                            Some(PatchStep::Copy { count, .. }) if is_mapped && position > range.start => *count += 1,
+                            _ => {
+                                steps.push(PatchStep::Copy { start: u32::try_from(position).ok()?, count: 1, marking })
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        let target = PatchTarget::of(payload);
+        Some(Self { base, target, head: new.head.to_vec().into(), steps, tail: new.tail.to_vec().into() })
+    }
+
+    /// Builds the payload, which is not verified yet. `None` if this base does not give the target.
+    pub fn expand(&self, base_payload: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let mut unused: Vec<_> = SplitPayload::new(base_payload)?.units.into_iter().map(Some).collect();
+        let length = usize::try_from(self.target.bytes).ok()?;
+        let mut payload = Zeroizing::new(Vec::with_capacity(length.min(base_payload.len() + PATCH_BYTES_MAX)));
+        let mut numbers: HashMap<u32, u32> = HashMap::new();
+        payload.extend_from_slice(self.head.as_slice());
+        for step in &self.steps {
+            match step {
+                PatchStep::Insert(units) => payload.extend_from_slice(units.as_slice()),
+                PatchStep::Copy { start, count, marking } => {
+                    let units = unused.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
+                    numbers.insert(units.first()?.as_ref()?.marking, *marking);
+                    for unit in units {
+                        let unit = unit.take()?;
+                        unit.write(numbers.get(&unit.marking).copied().unwrap_or(unit.marking), &mut payload);
+                    }
+                }
+            }
+            if payload.len() > length {
+                return None;
+            }
+        }
+        payload.extend_from_slice(self.tail.as_slice());
+        self.target.matches(&payload).then_some(payload)
+    }
+
+    /// The canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes a patch from outside.
+    ///
+    /// # Errors
+    /// The bytes are not canonical, or the patch or its target is too large.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        let patch: Self = codec::decode(bytes, PATCH_BYTES_MAX)?;
+        if patch.target.bytes > OBJECT_BYTES_MAX {
+            let len = usize::try_from(patch.target.bytes).unwrap_or(usize::MAX);
+            return Err(CodecError::TooLarge { len, max: OBJECT_BYTES_MAX as usize });
+        }
+        Ok(patch)
+    }
+}

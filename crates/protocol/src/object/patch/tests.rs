@@ -1,0 +1,104 @@
+use super::{Patch, PatchBase, PatchStep, PatchTarget, is_patch};
+use crate::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
+use crate::limits::OBJECT_BYTES_MAX;
+use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
+use crate::object::marking::{HandlingRules, Marking, Tlp};
+use crate::object::unit::{Attribute, PathStep, Unit, UnitKind};
+use crate::object::units::Units;
+
+const BASE: PatchBase = PatchBase { version: ObjectVersion(1), index: LeafIndex(7) };
+
+fn unit(number: u128, tlp: Tlp) -> Unit {
+    let path = vec![PathStep::Uuid(number.to_be_bytes()), PathStep::Key("value".into())];
+    Unit {
+        kind: UnitKind::Attribute,
+        type_name: "domain".into(),
+        uuid: Some(ObjectUuid(number.to_be_bytes())),
+        marking: Marking::new(tlp),
+        attributes: vec![Attribute { path, value: format!("\"host-{number}.example\"") }],
+    }
+}
+
+/// Units of two alternating markings.
+fn units(count: u128) -> Vec<Unit> {
+    (0..count).zip([Tlp::Green, Tlp::Amber].into_iter().cycle()).map(|(number, tlp)| unit(number, tlp)).collect()
+}
+
+/// The view without TLP:RED.
+fn payload(units: &[Unit], seed: u8) -> Vec<u8> {
+    let units: Units = units.to_vec().into();
+    let tree = AttributeTree::from_units(&units, [seed; 32], AttributeSeed::new([seed; 32])).unwrap();
+    tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap().to_bytes()
+}
+
+fn round_trip(old: &[Unit], new: &[Unit]) -> Vec<u8> {
+    let base = payload(old, 1);
+    let whole = payload(new, 2);
+    let bytes = Patch::between(BASE, &base, &whole).unwrap().to_bytes();
+    assert!(is_patch(&bytes) && !is_patch(&whole));
+    assert_eq!(*Patch::from_bytes(&bytes).unwrap().expand(&base).unwrap(), whole);
+    bytes
+}
+
+#[test]
+fn an_insertion_that_renumbers_the_markings_costs_one_unit() {
+    let old = units(1_000);
+    for position in [0, 1, 500, 1_000] {
+        let mut new = old.clone();
+        new.insert(position, unit(5_000, Tlp::Clear));
+        assert!(round_trip(&old, &new).len() < 300, "{position}");
+    }
+}
+
+#[test]
+fn a_later_destroy_by_time_costs_no_unit() {
+    let until = |time: u64| {
+        let mut all = units(1_000);
+        for unit in &mut all {
+            let rules = HandlingRules { destroy_by: Some(UnixSeconds(time)), ..HandlingRules::new(unit.marking.tlp) };
+            unit.marking = Marking::stated(rules).unwrap();
+        }
+        all
+    };
+    assert!(round_trip(&until(100), &until(200)).len() < 200);
+}
+
+#[test]
+fn dropped_units_are_not_named() {
+    let old = units(9);
+    let mut new = old.clone();
+    new.remove(4);
+    new.swap(0, 6);
+    new[3].marking = Marking::new(Tlp::Green);
+    assert!(!String::from_utf8_lossy(&round_trip(&old, &new)).contains("host-"));
+}
+
+#[test]
+fn a_stricter_unit_gives_no_patch() {
+    let base = payload(&units(9), 1);
+    let mut new = units(9);
+    new[4].marking = Marking::new(Tlp::Amber);
+    assert!(Patch::between(BASE, &base, &payload(&new, 2)).is_none());
+    new[4].attributes[0].value = "\"edited.example\"".to_owned();
+    assert!(Patch::between(BASE, &base, &payload(&new, 2)).is_none());
+}
+
+#[test]
+fn a_wrong_base_and_invalid_steps_give_nothing() {
+    let base = payload(&units(3), 1);
+    let mut patch = Patch::between(BASE, &base, &base).unwrap();
+    assert!(patch.expand(&payload(&units(5)[2..], 1)).is_none());
+    assert!((0..base.len() / 2).all(|length| patch.expand(&base[..length]).is_none()));
+    for (start, count) in [(0, 0), (0, 4), (3, 1), (u32::MAX, u32::MAX)] {
+        patch.steps = vec![PatchStep::Copy { start, count, marking: 0 }];
+        assert!(patch.expand(&base).is_none());
+    }
+
+    let units = &base[patch.head.len()..base.len() - patch.tail.len()];
+    patch.target = PatchTarget::of(&[patch.head.as_slice(), units, units, patch.tail.as_slice()].concat());
+    patch.steps = (0..2).map(|_| PatchStep::Copy { start: 0, count: 3, marking: 0 }).collect();
+    assert!(patch.expand(&base).is_none(), "a small patch must not multiply its base");
+
+    patch.target.bytes = OBJECT_BYTES_MAX + 1;
+    assert!(Patch::from_bytes(&patch.to_bytes()).is_err());
+}
