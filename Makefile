@@ -124,7 +124,7 @@ BENCH_TAXII := $(or $(TAXII),$(if $(LOAD),,--held 1000000))
 BENCH_POSTGRES := $(or $(POSTGRES),$(if $(LOAD),,--events 300000))
 
 bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads" selects, TAXII="--held 100000" and POSTGRES="--events 30000" shorten
-	@./.ci/setup mosquitto mosquitto-clients $(if $(BENCH_POSTGRES),postgresql)
+	@./.ci/setup iproute2 mosquitto mosquitto-clients $(if $(BENCH_POSTGRES),postgresql)
 	@[ -z "$(BENCH_TAXII)" ] || ./.ci/bench-taxii --install
 	@$(WITH_OPTIMISED) ./.ci/bench $(LOAD)
 	@[ -z "$(BENCH_TAXII)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii $(BENCH_TAXII)

@@ -20,6 +20,11 @@ pub(crate) fn objects_received(site: &HubSite) -> Result<Option<u64>> {
     Ok(value(&scrape(site)?, "cresset_objects_received_total").map(|count| count as u64))
 }
 
+/// Changes whose extracts the hub has yet to store. `None` for a release without extracts.
+pub(crate) fn extract_lag(site: &HubSite) -> Result<Option<u64>> {
+    Ok(value(&scrape(site)?, "cresset_extract_lag_changes").map(|count| count as u64))
+}
+
 /// The value of a metric that every hub has.
 pub(crate) fn metric(site: &HubSite, name: &str) -> Result<f64> {
     value(&scrape(site)?, name).with_context(|| format!("the hub has no metric `{name}`"))

@@ -90,7 +90,7 @@ const LINKED: [(PageBenchCase, &str); 4] = [
 ];
 
 /// Text that appears on the situation page once its statistics are ready.
-const COUNTED: &str = "Objects shared";
+pub(super) const COUNTED: &str = "Objects shared";
 
 /// A search to measure: its name, and a function that builds a query matching a given event.
 type WordSearchCase = (&'static str, fn(usize) -> String);

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::hub::Hub;
 use crate::network::Network;
 
 const EVENTS_PER_CONSTITUENT: usize = 2;
@@ -36,10 +37,8 @@ pub(super) fn measure(
     network.stop(other)?;
     let hub = network.hub(at);
     let file = |name: &str| hub.site.directory.join(name).to_string_lossy().into_owned();
-    let header = "organisation,sector,need_to_know,email,networks,domains,products\n".to_owned();
-    std::fs::write(file("constituents.csv"), (0..accounts).fold(header, |table, number| table + &row(number)))?;
     let began = Instant::now();
-    hub.run(&["account", "import", &file("constituents.csv"), "--keys-out", &file("keys.csv")], &[0])?;
+    import(hub, accounts)?;
     let import_s = began.elapsed().as_secs_f64();
 
     let events = accounts * EVENTS_PER_CONSTITUENT;
@@ -80,6 +79,17 @@ pub(super) fn measure(
     let reasons = one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());
     ensure!(reasons.flatten().count() == EVENTS_PER_CONSTITUENT, "a constituent lacks its events: {one}");
     Ok(ConstituentBenchResults { accounts, events, import_s, match_s, again_s, one_ms })
+}
+
+/// Registers constituents with their assets, and returns their API keys.
+pub(super) fn import(hub: Hub<'_>, accounts: usize) -> Result<Vec<String>> {
+    let table = hub.site.directory.join("constituents.csv");
+    let keys = hub.site.directory.join("keys.csv");
+    let header = "organisation,sector,need_to_know,email,networks,domains,products\n".to_owned();
+    std::fs::write(&table, (0..accounts).fold(header, |text, number| text + &row(number)))?;
+    hub.run(&["account", "import", &table.to_string_lossy(), "--keys-out", &keys.to_string_lossy()], &[0])?;
+    let rows = std::fs::read_to_string(keys)?;
+    Ok(rows.lines().skip(1).filter_map(|row| row.rsplit(',').next()).map(str::to_owned).collect())
 }
 
 fn address(constituent: usize, host: usize) -> Ipv4Addr {

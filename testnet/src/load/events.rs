@@ -87,7 +87,11 @@ pub(super) fn described(number: usize, attributes: usize, title: &str, comment: 
 
 /// The value of the first attribute of an event.
 pub(super) fn value(number: usize) -> String {
-    format!("{}.example.org", identity(number, 0).1)
+    attribute_value(number, 0)
+}
+
+pub(super) fn attribute_value(event: usize, attribute: usize) -> String {
+    format!("{}.example.org", identity(event, attribute).1)
 }
 
 pub(super) fn uuid(number: usize) -> String {

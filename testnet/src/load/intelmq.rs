@@ -113,7 +113,7 @@ fn per_second(events: usize, began: Instant) -> f64 {
 const FEED: &str = "Benchmark sensors";
 
 /// An attack as a honeypot feed reports it.
-fn event(n: usize) -> Value {
+pub(super) fn event(n: usize) -> Value {
     json!({
         "feed.name": FEED, "feed.accuracy": 100.0, "tlp": "GREEN",
         "classification.taxonomy": "intrusion-attempts", "classification.type": "brute-force",

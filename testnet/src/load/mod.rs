@@ -30,6 +30,7 @@ mod throughput;
 mod transfer;
 mod withdrawal;
 mod words;
+mod year;
 
 use std::path::Path;
 
@@ -82,6 +83,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
         console: None,
         blocklist: None,
         constituents: None,
+        year: vec![],
         limits,
     };
     let mut measure = || {
@@ -182,6 +184,9 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
             let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
             let load = (options.events, usize::from(options.attributes));
             figures.console = Some(console::measure(&story, &runtime, &programs, &topology, load)?);
+        }
+        if options.wants(BenchmarkKind::Year) {
+            year::measure(&story, &runtime, &programs, &directory.join("year"), options, &mut figures.year)?;
         }
         Ok(())
     };

@@ -56,6 +56,35 @@ pub(crate) struct Options {
     /// Accounts of the part `constituents`, which matches twice as many IntelMQ events.
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) constituents: u16,
+    /// Stages of the part `year`, separated by commas; all by default.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) stages: Vec<YearStage>,
+    /// Values of the year's feed.
+    #[arg(long, default_value_t = 100_000)]
+    pub(super) feed: usize,
+    /// Editions of the year's feed.
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(10..))]
+    pub(super) editions: u16,
+    /// Constituents that poll the year's block list.
+    #[arg(long, default_value_t = 5_000)]
+    pub(super) pollers: usize,
+}
+
+/// A stage of the year's benchmark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum YearStage {
+    /// `--editions` editions of a list of `--feed` values, with 1 % churn.
+    Feed,
+    /// The disk space of `--intelmq` events.
+    Telemetry,
+    /// `--events` events of many sizes, with edits and sightings. The later stages run on this pool.
+    Pool,
+    /// The situation page after a restart and after a change of policy.
+    Situation,
+    /// Searches, sightings and edits in an event of `--large` attributes, compared with a small one.
+    Edits,
+    /// `--pollers` constituents poll the block list after a restart.
+    Pollers,
 }
 
 /// A benchmark that can run on its own.
@@ -99,6 +128,8 @@ pub(super) enum BenchmarkKind {
     Blocklist,
     /// Constituents are imported from CSV, and IntelMQ events are matched against their networks.
     Constituents,
+    /// A hub's year in `--stages`: feeds, edits, pollers and restarts. Runs at a tenth of the sizes first.
+    Year,
 }
 
 impl Options {

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::{
     alerts, attachments, blocklist, bridge, console, constituents, history, intelmq, lake, large, latency, limits,
-    matching, national, postgres, reads, throughput, transfer, withdrawal, words,
+    matching, national, postgres, reads, throughput, transfer, withdrawal, words, year,
 };
 
 /// What a run measured. Parts that did not run are null or empty.
@@ -29,5 +29,6 @@ pub(crate) struct BenchmarkResults {
     pub(super) console: Option<console::ConsoleBenchResults>,
     pub(super) blocklist: Option<blocklist::BlockListBenchResults>,
     pub(super) constituents: Option<constituents::ConstituentBenchResults>,
+    pub(super) year: Vec<year::YearBenchResults>,
     pub(super) limits: limits::SignatureRates,
 }

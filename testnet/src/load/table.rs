@@ -20,6 +20,7 @@ use super::reads::SearchBenchResults;
 use super::throughput::Throughput;
 use super::transfer::DeliveryBenchResults;
 use super::withdrawal::{self, WithdrawalBenchResults};
+use super::year::YearBenchResults;
 
 type Row = Vec<String>;
 
@@ -64,6 +65,7 @@ pub(super) fn rows(figures: &BenchmarkResults) -> Vec<Row> {
     rows.extend(figures.history.iter().flat_map(history));
     rows.extend(figures.matching.iter().flat_map(private_matching));
     rows.extend(figures.postgres.iter().flat_map(postgres));
+    rows.extend(figures.year.iter().flat_map(year));
     rows
 }
 
@@ -80,6 +82,18 @@ fn alone(what: &str, figure: f64, unit: &str, note: &str) -> Row {
 fn amount(figure: f64, unit: &str) -> String {
     let decimals = usize::from(figure < 100.0);
     format!("{figure:.decimals$}{unit}")
+}
+
+fn year(measured: &YearBenchResults) -> Vec<Row> {
+    let mut rows = vec![vec![measured.stage.clone(), String::new(), String::new(), String::new()]];
+    for figure in &measured.figures {
+        let name = format!("  {}", figure.name);
+        rows.push(match figure.reference {
+            Some((reference, description)) => beside(&name, figure.value, figure.unit, reference, description),
+            None => alone(&name, figure.value, figure.unit, ""),
+        });
+    }
+    rows
 }
 
 fn withdrawals(measured: &WithdrawalBenchResults) -> [Row; 2] {

@@ -47,6 +47,11 @@ impl Client {
         Ok(Self { url: format!("https://127.0.0.1:{}", hub.site.national_port), key: added.key, http })
     }
 
+    /// Another account at the same hub, on the same connections.
+    pub(crate) fn with_key(&self, key: String) -> Self {
+        Self { url: self.url.clone(), key, http: self.http.clone() }
+    }
+
     pub(crate) fn request(&self, method: Method, target: &str) -> RequestBuilder {
         let request = self.http.request(method, format!("{}/{target}", self.url));
         request.header("Authorization", &self.key).header("Content-Type", "application/json")

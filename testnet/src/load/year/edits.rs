@@ -1,0 +1,81 @@
+//! The same small operations on a large and on a small event.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use super::pair::{HubPair, RECIPIENT, ROUNDS, median_ms};
+use super::results::{Figure, median, time_ms};
+use crate::load::events;
+use crate::load::hubs::PUBLISHER;
+
+const SMALL_ATTRIBUTES: usize = 50;
+/// Event numbers, above those of the pool.
+const UNRELATED: usize = 50_000_000;
+const SMALL: usize = UNRELATED + 1;
+const LARGE: usize = UNRELATED + 2;
+const PLAIN: usize = UNRELATED + 3;
+const REDACTED: usize = UNRELATED + 4;
+/// Of this many new versions, the median counts, because heartbeats and scheduled checkpoints add to some.
+const VERSIONS: usize = 5;
+const WRITTEN_BYTES: &str = "cresset_store_written_bytes_total";
+
+pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<Figure>> {
+    publish(pair, events::event(UNRELATED, 1, None))?;
+    let small = operations(pair, SMALL, SMALL_ATTRIBUTES)?;
+    let large = operations(pair, LARGE, attributes)?;
+    let compared = large.into_iter().zip(small).map(|(large, small)| large.beside(small.value, "with 50 attributes"));
+    let mut figures = Vec::from_iter(compared);
+
+    let plain_kb = publish(pair, events::event(PLAIN, attributes, None))?;
+    // A field that the hub does not know stays at home.
+    let event =
+        events::event(REDACTED, attributes, None).replacen(r#""comment""#, r#""ticket":"internal","comment""#, 1);
+    let redacted_kb = publish(pair, event)?;
+    let view = format!("events/view/{}", events::uuid(REDACTED));
+    ensure!(!pair.get(RECIPIENT, &view)?.contains("ticket"), "the unknown field was not withheld");
+    figures.push(Figure::new("sent with one withheld field", redacted_kb, " kB").beside(plain_kb, "with none"));
+    Ok(figures)
+}
+
+/// Returns the kilobytes sent.
+fn publish(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
+    let sent_before = pair.sent_kb()?;
+    pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(event)))?;
+    pair.settle()?;
+    Ok(pair.sent_kb()? - sent_before)
+}
+
+fn operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
+    publish(pair, events::event(event, attributes, None))?;
+    let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
+    let edit_ms = median_ms(|round| pair.add_attribute(event, attributes + 1 + round))?;
+    let unrelated_ms = median_ms(|_| pair.look_up(PUBLISHER, &events::value(UNRELATED)))?;
+    pair.deliver(1, |pair| pair.publish_draft(event))?;
+    pair.settle()?;
+
+    let mut sent = Vec::new();
+    let mut stored = Vec::new();
+    for version in 0..VERSIONS {
+        pair.add_attribute(event, attributes + 1 + ROUNDS + version)?;
+        let sent_before = pair.sent_kb()?;
+        let stored_before = pair.metric(RECIPIENT, WRITTEN_BYTES)?;
+        pair.deliver(1, |pair| pair.publish_draft(event))?;
+        pair.settle()?;
+        sent.push(pair.sent_kb()? - sent_before);
+        stored.push((pair.metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
+    }
+
+    // Each request is for another part of the event, so that no cache of the last one helps.
+    let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
+    let search_ms = median_ms(|round| pair.look_up(RECIPIENT, &value(2 * round)))?;
+    let sighting = |round| pair.post(RECIPIENT, "sightings/add", json!({ "value": value(2 * round + 1) }).to_string());
+    Ok(vec![
+        Figure::new("search for a value", search_ms, " ms"),
+        Figure::new("sighting", median_ms(sighting)?, " ms"),
+        Figure::new("add_attribute", edit_ms, " ms"),
+        Figure::new("  the first after publishing", first_edit_ms, " ms"),
+        Figure::new("unrelated search beside the draft", unrelated_ms, " ms"),
+        Figure::new("sent for one more attribute", median(sent), " kB"),
+        Figure::new("written by the recipient for it", median(stored), " kB"),
+    ])
+}

@@ -1,0 +1,88 @@
+//! A hub's year, compressed in time: does cost follow the change, or the whole event and pool?
+//!
+//! One hub publishes and another receives. The year runs at a tenth of the given sizes, and then at the sizes themselves.
+
+mod edits;
+mod feed;
+mod pair;
+mod pollers;
+mod pool;
+mod results;
+mod situation;
+mod telemetry;
+
+use std::path::Path;
+
+use anyhow::Result;
+use tokio::runtime::Runtime;
+
+use self::pair::HubPair;
+pub(super) use self::results::YearBenchResults;
+use super::hubs::OFFICERS;
+use super::options::{Options, YearStage};
+use crate::disk;
+use crate::process::Programs;
+use crate::story::StepReporter;
+use crate::topology::Topology;
+
+/// Stages that share two hubs. Those that measure disk space get empty ones, where no compaction of other data distorts it.
+const GROUPS: [&[YearStage]; 3] = [
+    &[YearStage::Feed],
+    &[YearStage::Telemetry],
+    &[YearStage::Pool, YearStage::Situation, YearStage::Edits, YearStage::Pollers],
+];
+
+/// Appends to `results` stage by stage, so that a failure keeps the earlier figures.
+pub(super) fn measure(
+    story: &StepReporter,
+    runtime: &Runtime,
+    programs: &Programs,
+    directory: &Path,
+    options: &Options,
+    results: &mut Vec<YearBenchResults>,
+) -> Result<()> {
+    let is_wanted = |stage: &YearStage| options.stages.is_empty() || options.stages.contains(stage);
+    for divisor in [10, 1] {
+        for group in GROUPS.into_iter().filter(|group| group.iter().any(is_wanted)) {
+            let topology = Topology::create(directory, 2, OFFICERS)?;
+            let mut pair = HubPair::start(runtime, programs, &topology)?;
+            for stage in group.iter().copied().filter(is_wanted) {
+                results.push(run_stage(story, &mut pair, stage, options, divisor)?);
+            }
+            pair.network.stop_all()?;
+            disk::remove(directory)?;
+        }
+    }
+    Ok(())
+}
+
+fn run_stage(
+    story: &StepReporter,
+    pair: &mut HubPair<'_>,
+    stage: YearStage,
+    options: &Options,
+    divisor: usize,
+) -> Result<YearBenchResults> {
+    let events = options.events / divisor;
+    let values = options.feed / divisor;
+    let telemetry = (options.intelmq / divisor).max(1).next_multiple_of(telemetry::BATCH_EVENTS);
+    let large = options.large / divisor;
+    let constituents = options.pollers / divisor;
+    let title = match stage {
+        YearStage::Feed => format!("{} editions of a feed of {values} values", options.editions),
+        YearStage::Telemetry => format!("{telemetry} IntelMQ events"),
+        YearStage::Pool => format!("A pool of {events} events"),
+        YearStage::Situation => "A restart and a change of policy".to_owned(),
+        YearStage::Edits => format!("Events of {large} attributes"),
+        YearStage::Pollers => format!("{constituents} polling constituents"),
+    };
+    let figures = story.step(&title, || match stage {
+        YearStage::Feed => feed::measure(pair, values, options.editions.into()),
+        YearStage::Telemetry => telemetry::measure(pair, telemetry),
+        YearStage::Pool => pool::measure(pair, events),
+        YearStage::Situation => situation::measure(pair),
+        YearStage::Edits => edits::measure(pair, large),
+        YearStage::Pollers => pollers::measure(pair, constituents),
+    })?;
+    Ok(YearBenchResults { stage: title, figures })
+}

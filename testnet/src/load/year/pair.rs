@@ -1,0 +1,146 @@
+//! The two hubs of the year's benchmark, and what can be measured on them from outside.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::results::{median, time_ms};
+use crate::load::events;
+use crate::load::hubs::PUBLISHER;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::process::{DaemonLifetime, Programs, run};
+use crate::story::StepReporter;
+use crate::topology::Topology;
+use crate::{disk, figures, founding};
+
+pub(super) const RECIPIENT: usize = 1;
+pub(super) const ROLES: [&str; 2] = ["publisher", "recipient"];
+pub(super) const DEADLINE: Duration = Duration::from_secs(1_800);
+pub(super) const BLOCK_LIST: &str = "feeds/blocklist/text";
+/// Samples of a median.
+pub(super) const ROUNDS: usize = 11;
+/// Keeps requests below an account's rate limit.
+pub(super) const PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) struct HubPair<'a> {
+    pub(super) runtime: &'a Runtime,
+    pub(super) network: Network<'a>,
+    /// A publishing account of each hub's own organisation.
+    pub(super) clients: [Client; 2],
+}
+
+impl<'a> HubPair<'a> {
+    pub(super) fn start(runtime: &'a Runtime, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
+        founding::found(&StepReporter::silent(), programs, topology, None)?;
+        topology.hubs[RECIPIENT].add_console()?;
+        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
+        network.wait_until_connected()?;
+        let clients = [Client::of(&network.hub(PUBLISHER))?, Client::of(&network.hub(RECIPIENT))?];
+        Ok(Self { runtime, network, clients })
+    }
+
+    pub(super) fn get(&self, hub: usize, target: &str) -> Result<String> {
+        Ok(String::from_utf8(self.runtime.block_on(self.clients[hub].get(target))?)?)
+    }
+
+    pub(super) fn post(&self, hub: usize, target: &str, body: String) -> Result<Value> {
+        Ok(serde_json::from_slice(&self.runtime.block_on(self.clients[hub].post(target, body))?)?)
+    }
+
+    /// Searches for a value that exactly one attribute has.
+    pub(super) fn look_up(&self, hub: usize, value: &str) -> Result<()> {
+        let response = self.post(hub, "attributes/restSearch", json!({ "value": value }).to_string())?;
+        let found = response["response"]["Attribute"].as_array().map_or(0, Vec::len);
+        ensure!(found == 1, "the search for {value} found {found} attributes instead of one");
+        Ok(())
+    }
+
+    /// Adds the attribute with this number to the publisher's draft of an event.
+    pub(super) fn add_attribute(&self, event: usize, attribute: usize) -> Result<Value> {
+        let value = events::attribute_value(event, attribute);
+        let body = json!({ "type": "domain", "category": "Network activity", "to_ids": true, "value": value });
+        self.post(PUBLISHER, &format!("attributes/add/{}", events::uuid(event)), body.to_string())
+    }
+
+    pub(super) fn publish_draft(&self, event: usize) -> Result<Value> {
+        self.post(PUBLISHER, &format!("events/publish/{}", events::uuid(event)), "{}".to_owned())
+    }
+
+    pub(super) fn metric(&self, hub: usize, name: &str) -> Result<f64> {
+        figures::metric(self.network.hub(hub).site, name)
+    }
+
+    /// Runs `publish`, and waits until the recipient has stored that many more objects.
+    pub(super) fn deliver<T>(&mut self, objects: usize, publish: impl FnOnce(&Self) -> Result<T>) -> Result<()> {
+        let before = figures::objects_received(self.network.hub(RECIPIENT).site)?.unwrap_or(0);
+        publish(self)?;
+        self.network.wait(RECIPIENT, "the published objects", DEADLINE, |hub| {
+            Ok((figures::objects_received(hub.site)? >= Some(before + objects as u64)).then_some(()))
+        })
+    }
+
+    /// Waits until both hubs have stored their extracts, which are part of an object's cost.
+    pub(super) fn settle(&mut self) -> Result<()> {
+        for hub in [PUBLISHER, RECIPIENT] {
+            self.network.wait(hub, "the extracts", DEADLINE, |hub| {
+                Ok((figures::extract_lag(hub.site)?.unwrap_or(0) == 0).then_some(()))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the milliseconds from the start of the process until it answers a search.
+    pub(super) fn restart(&mut self, hub: usize) -> Result<f64> {
+        self.network.stop(hub)?;
+        time_ms(|| {
+            self.network.restart(hub)?;
+            self.post(hub, "attributes/restSearch", json!({ "value": "unknown.example.org" }).to_string())
+        })
+    }
+
+    /// Megabytes in each data directory. A restart first empties the write-ahead log, whose size has a fixed maximum.
+    pub(super) fn disk_mb(&mut self) -> Result<[f64; 2]> {
+        self.settle()?;
+        let mut sizes = [0.0; 2];
+        for (hub, size) in sizes.iter_mut().enumerate() {
+            self.restart(hub)?;
+            self.network.stop(hub)?;
+            *size = disk::size(&self.network.hub(hub).site.data())? as f64 / 1e6;
+            self.network.restart(hub)?;
+            self.network.wait_until_connected()?;
+        }
+        Ok(sizes)
+    }
+
+    /// Kilobytes that the hubs have sent each other on their open connections, as the kernel counts them.
+    pub(super) fn sent_kb(&self) -> Result<f64> {
+        let ports = self.network.hubs().map(|hub| format!("sport = :{0} or dport = :{0}", hub.site.port));
+        let output = run(Command::new("ss").arg("-tinH").arg(Vec::from_iter(ports).join(" or ")), &[0])?;
+        let sockets = String::from_utf8(output.stdout)?;
+        let counts = sockets.split_whitespace().filter_map(|field| field.strip_prefix("bytes_received:"));
+        let bytes = counts.map(str::parse::<f64>).sum::<Result<f64, _>>()?;
+        ensure!(bytes > 0.0, "`ss` shows no connection between the hubs");
+        Ok(bytes / 1e3)
+    }
+
+    pub(super) fn peak_mib(&self, hub: usize) -> Result<f64> {
+        Ok(self.network.pid(hub).and_then(figures::peak_mib).context("cannot read a hub's memory")? as f64)
+    }
+
+    pub(super) fn cpu_ms(&self, hub: usize) -> Result<f64> {
+        Ok(self.network.pid(hub).and_then(figures::cpu_seconds).context("cannot read a hub's processor time")? * 1e3)
+    }
+}
+
+/// Repeats a request, which gets the number of the round.
+pub(super) fn median_ms<T>(request: impl Fn(usize) -> Result<T>) -> Result<f64> {
+    let sample = |round| {
+        std::thread::sleep(PAUSE);
+        time_ms(|| request(round))
+    };
+    Ok(median((0..ROUNDS).map(sample).collect::<Result<_>>()?))
+}

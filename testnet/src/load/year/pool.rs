@@ -1,0 +1,75 @@
+//! Fills both hubs with a year's events: many automated ones, and reports whose sizes have a long tail.
+
+use std::cell::Cell;
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::pair::{HubPair, PAUSE, RECIPIENT, ROLES};
+use super::results::Figure;
+use super::telemetry;
+use crate::load::events;
+use crate::load::hubs::PUBLISHER;
+
+/// There is one report for this many automated events, which have two attributes.
+const EVENTS_PER_REPORT: usize = 500;
+/// Attributes of a typical report, and of the largest.
+const MEDIAN_ATTRIBUTES: usize = 30;
+const ATTRIBUTES_MAX: usize = 20_000;
+/// Every tenth report is edited and published again this often, and gets a sighting each time.
+const EDITS: usize = 3;
+
+pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
+    let disk_before = pair.disk_mb()?;
+    let cpu_before = [pair.cpu_ms(PUBLISHER)?, pair.cpu_ms(RECIPIENT)?];
+    let site = pair.network.hub(PUBLISHER).site;
+    let json_bytes = Cell::new(0);
+    let counted = |event: String| {
+        json_bytes.set(json_bytes.get() + event.len());
+        event
+    };
+
+    let reports = count.div_ceil(EVENTS_PER_REPORT);
+    pair.deliver(reports, |pair| {
+        let report = |rank| counted(events::event(rank, report_attributes(rank, reports), Some("PAP:GREEN")));
+        for rank in 0..reports {
+            std::thread::sleep(PAUSE);
+            pair.runtime.block_on(pair.clients[PUBLISHER].push(report(rank)))?;
+        }
+        Ok(())
+    })?;
+    for edit in 0..EDITS {
+        let edited = (0..reports).step_by(10);
+        pair.deliver(edited.len(), |pair| edited.into_iter().try_for_each(|rank| republish(pair, rank, edit)))?;
+    }
+    telemetry::send(pair, telemetry::BATCH_EVENTS)?;
+    let automated = events::publish(site, reports..count, |number| counted(events::reported(number, 1)));
+    pair.deliver(count - reports, |pair| pair.runtime.block_on(automated))?;
+    pair.settle()?;
+
+    let json_mb = json_bytes.get() as f64 / 1e6;
+    let mut figures =
+        vec![Figure::new("sent between the hubs", pair.sent_kb()? / 1e3, " MB").beside(json_mb, "of JSON")];
+    for (hub, role) in ROLES.iter().enumerate() {
+        figures.push(Figure::new(format!("processor time, {role}"), (pair.cpu_ms(hub)? - cpu_before[hub]) / 1e3, " s"));
+        figures.push(Figure::new(format!("peak memory, {role}"), pair.peak_mib(hub)?, " MiB"));
+    }
+    let disk = pair.disk_mb()?;
+    for (hub, role) in ROLES.iter().enumerate() {
+        figures
+            .push(Figure::new(format!("disk, {role}"), disk[hub] - disk_before[hub], " MB").beside(json_mb, "of JSON"));
+    }
+    Ok(figures)
+}
+
+/// A log-logistic distribution: one report in ten has over nine times the median, and one in a hundred over 99 times.
+fn report_attributes(rank: usize, reports: usize) -> usize {
+    (MEDIAN_ATTRIBUTES * (reports - rank) / (rank + 1)).clamp(1, ATTRIBUTES_MAX)
+}
+
+fn republish(pair: &HubPair<'_>, event: usize, edit: usize) -> Result<()> {
+    std::thread::sleep(PAUSE);
+    pair.add_attribute(event, ATTRIBUTES_MAX + edit)?;
+    pair.publish_draft(event)?;
+    pair.post(RECIPIENT, "sightings/add", json!({ "value": events::value(event) }).to_string()).map(drop)
+}

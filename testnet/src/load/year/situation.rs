@@ -1,0 +1,47 @@
+//! The first answers that cover the whole pool, after a restart and after a change of policy.
+
+use anyhow::Result;
+
+use super::pair::{DEADLINE, HubPair, RECIPIENT};
+use super::results::{Figure, time_ms};
+use crate::accounts;
+use crate::eventually::eventually;
+use crate::load::browser::{Browser, get};
+use crate::load::console::COUNTED;
+
+/// Targets for the situation page.
+const PAGE_S_MAX: f64 = 10.0;
+const MEMORY_MIB_MAX: f64 = 256.0;
+
+const POLICY: &str = r#"@id("nothing-from-estonia")
+@words("a benchmark: objects from Estonia are not served")
+forbid (principal, action == Action::"serve", resource)
+when { resource.originCountry == "EE" };
+"#;
+
+pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
+    let hub = pair.network.hub(RECIPIENT);
+    accounts::add_staff(hub)?;
+    let start_ms = pair.restart(RECIPIENT)?;
+    let show_page = || {
+        let browser = pair.runtime.block_on(Browser::sign_in(hub))?;
+        let look = || Ok(pair.runtime.block_on(browser.open(get("/")))?.contains(COUNTED).then_some(()));
+        eventually("the situation page", DEADLINE, look)
+    };
+    let after_start_ms = start_ms + time_ms(show_page)?;
+
+    let policies = hub.site.directory.join("benchmark-policies");
+    std::fs::create_dir(&policies)?;
+    std::fs::write(policies.join("benchmark.cedar"), POLICY)?;
+    let after_policy_ms = time_ms(|| {
+        hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0])?;
+        show_page()
+    })?;
+    Ok(vec![
+        Figure::new("start, until the first search", start_ms / 1e3, " s"),
+        Figure::new("start, until the situation page", after_start_ms / 1e3, " s").beside(PAGE_S_MAX, "at most"),
+        Figure::new("change of policy, until the page", after_policy_ms / 1e3, " s").beside(PAGE_S_MAX, "at most"),
+        Figure::new("peak memory for both", pair.peak_mib(RECIPIENT)?, " MiB").beside(MEMORY_MIB_MAX, "at most"),
+        Figure::new("first report", time_ms(|| pair.get(RECIPIENT, "report"))? / 1e3, " s"),
+    ])
+}
