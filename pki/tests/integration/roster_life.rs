@@ -126,7 +126,7 @@ fn the_wire_version_changes_only_when_officers_raise_it() {
     let versions = || chain(&consortium).current().body().versions;
     consortium.next("--renew");
     assert_eq!((versions().min, versions().max), (1, 1));
-    consortium.on_chain("roster next --wire-version 3 -o too-new.body", 2);
+    consortium.on_chain("roster next --wire-version 4 -o too-new.body", 2);
     consortium.next("--wire-version 2");
     consortium.next("--renew");
     assert_eq!((versions().min, versions().max), (2, 2));

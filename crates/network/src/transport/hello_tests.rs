@@ -91,7 +91,7 @@ fn every_wrong_body_is_refused_by_name() {
     check(body_with(&pair, |b| b.hub = stranger), HelloError::UnknownHub { hub: stranger });
     check(body_with(&pair, |b| b.hub = other), HelloError::KeyOfAnother { hub: other });
     check(body_with(&pair, |b| b.hub = own), HelloError::Reflected);
-    check(body_with(&pair, |b| b.versions = VersionRange { min: 3, max: 9 }), HelloError::Versions { min: 3, max: 9 });
+    check(body_with(&pair, |b| b.versions = VersionRange { min: 4, max: 9 }), HelloError::Versions { min: 4, max: 9 });
     check(body_with(&pair, |b| b.versions = VersionRange { min: 1, max: 0 }), HelloError::Versions { min: 1, max: 0 });
     assert!(matches!(pair.listen(&[0xa0], &[]), Err(HelloError::Malformed(_))));
     let oversized = vec![0; HELLO_FRAME_BYTES_MAX + 1];

@@ -3,6 +3,7 @@
 //! The origin builds it once; every view of the version discloses a part of the same tree, under the same root. Nodes are
 //! not kept: the root needs each leaf once, and a view only the leaves that it hides.
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
@@ -10,13 +11,14 @@ use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::CtiObject;
 use crate::object::layout::{ObjectError, SYSTEM_LEAVES, TreeLayout};
 use crate::object::publish_share::{PublishShare, PublishedObject};
+use crate::object::seed_tree::{cover, padding_hash};
 use crate::object::subtrees::{SubtreeNode, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::unit::{Attribute, Unit};
 use crate::object::units::Units;
 
-/// From this many leaves on, a second thread hashes the padding while the first hashes the units.
+/// From this many leaves on, a second thread hashes the padding of flat salts while the first hashes the units.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
 
 /// A writer that counts bytes and buffers them up to `KEPT_BYTES_MAX`.
@@ -55,10 +57,10 @@ impl<'a> AttributeTree<'a> {
     /// As [`AttributeTree::build`].
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
         let layout = TreeLayout::of(units)?;
-        let salts = Salts::new(&seed);
-        let hash_frame = || frame(&layout, &salts, &native_digest);
+        let salts = Salts::new(&seed, layout.leaves);
+        let hash_frame = || frame(&layout, salts.clone(), &native_digest);
         let (nodes, frame) = thread::scope(|scope| {
-            let is_large = layout.leaves >= TWO_THREADS_LEAVES_MIN;
+            let is_large = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
             let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, hash_frame).ok()).flatten();
             let nodes = unit_nodes(units, &layout, &salts, &mut || true);
             let frame = helper.map(|helper| helper.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
@@ -103,11 +105,11 @@ fn unit_nodes(
 ) -> Vec<SubtreeNode> {
     let mut hasher = LeafHasher::default();
     // Units of different regions are interleaved, but each region's units arrive in leaf order.
-    let mut regions: Vec<(Subtrees, u64)> =
-        layout.regions.iter().map(|region| (Subtrees::default(), region.start)).collect();
+    let mut regions: Vec<(Subtrees, u64, Salts)> =
+        layout.regions.iter().map(|region| (Subtrees::default(), region.start, salts.clone())).collect();
     for (unit, number) in units.iter().zip(&layout.of_units) {
         let number = *number as usize;
-        let (Some((nodes, next)), Some(region)) = (regions.get_mut(number), layout.regions.get(number)) else {
+        let (Some((nodes, next, salts)), Some(region)) = (regions.get_mut(number), layout.regions.get(number)) else {
             continue;
         };
         let mut put = |content: &LeafContent<'_>| {
@@ -122,7 +124,7 @@ fn unit_nodes(
             put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value });
         }
     }
-    regions.into_iter().flat_map(|(nodes, _)| nodes.into_nodes()).collect()
+    regions.into_iter().flat_map(|(nodes, ..)| nodes.into_nodes()).collect()
 }
 
 /// Merges the unit nodes with the padding and system nodes into maximal complete subtrees.
@@ -135,19 +137,28 @@ fn join(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
 }
 
 /// Hashes the system leaves and all padding.
-fn frame(layout: &TreeLayout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<SubtreeNode> {
+fn frame(layout: &TreeLayout, mut salts: Salts, native_digest: &[u8; 32]) -> Vec<SubtreeNode> {
     let mut hasher = LeafHasher::default();
     let mut nodes = Subtrees::default();
-    let mut put =
-        |index: u64, content: &LeafContent<'_>| nodes.push_leaf(index, hasher.hash(&salts.at(index), index, content));
-    put(0, &LeafContent::Native(native_digest));
-    put(1, &LeafContent::Order(&layout.order));
+    nodes.push_leaf(0, hasher.hash(&salts.at(0), 0, &LeafContent::Native(native_digest)));
+    nodes.push_leaf(1, hasher.hash(&salts.at(1), 1, &LeafContent::Order(&layout.order)));
+    let mut pad = |leaves: Range<u64>| {
+        if let Salts::Tree(tree) = &mut salts {
+            for node in cover(leaves) {
+                let seed = tree.seed(node).expect("the layout puts all padding in the tree");
+                nodes.push(SubtreeNode { level: node.level, index: node.index, hash: padding_hash(&seed) });
+            }
+        } else {
+            leaves
+                .for_each(|index| nodes.push_leaf(index, hasher.hash(&salts.at(index), index, &LeafContent::Padding)));
+        }
+    };
     let mut end = SYSTEM_LEAVES;
     for (_, region) in layout.in_tree_order() {
-        (end..region.start).for_each(|index| put(index, &LeafContent::Padding));
+        pad(end..region.start);
         end = region.start + region.used;
     }
-    (end..layout.leaves).for_each(|index| put(index, &LeafContent::Padding));
+    pad(end..layout.leaves);
     nodes.into_nodes()
 }
 

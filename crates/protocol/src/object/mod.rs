@@ -16,6 +16,7 @@ pub mod proven;
 pub mod publish_share;
 pub mod redact;
 pub mod schema;
+mod seed_tree;
 mod subtrees;
 mod tree_leaf;
 mod unit;

@@ -1,5 +1,7 @@
 //! Salts, encoding and hashing of attribute tree leaves.
 
+use std::sync::Arc;
+
 use minicbor::{Encode, Encoder};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
@@ -7,6 +9,7 @@ use crate::codec::VecWriter;
 use crate::domain::{ATTRIBUTE, ATTRIBUTE_SALT};
 use crate::hash::{HmacKey, sha256};
 use crate::ids::{NodeHash, ObjectUuid};
+use crate::object::seed_tree::{NodePosition, SeedTree};
 use crate::object::unit::{PathStep, UnitKind};
 
 pub(crate) const SALT_BYTES: usize = 32;
@@ -14,17 +17,30 @@ pub(crate) type Salt = [u8; SALT_BYTES];
 
 /// The secret from which all salts of one object version derive. Only full copies include it.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
-pub struct AttributeSeed([u8; 32]);
+pub struct AttributeSeed {
+    bytes: [u8; 32],
+    is_tree: bool,
+}
 
 impl AttributeSeed {
-    /// Wraps 32 fresh random bytes. Never reuse a seed for another object or version.
+    /// Wraps 32 fresh random bytes for flat salts, which every wire version has. Never reuse a seed for another object or version.
     pub fn new(bytes: [u8; 32]) -> Self {
-        Self(bytes)
+        Self { bytes, is_tree: false }
+    }
+
+    /// Like [`AttributeSeed::new`], for the seed tree of wire version 3.
+    pub fn tree(bytes: [u8; 32]) -> Self {
+        Self { bytes, is_tree: true }
+    }
+
+    /// Whether this is the root of a seed tree.
+    pub fn is_tree(&self) -> bool {
+        self.is_tree
     }
 
     /// The bytes, for the payload of a full copy only.
     pub(crate) fn expose(&self) -> &[u8; 32] {
-        &self.0
+        &self.bytes
     }
 }
 
@@ -34,21 +50,33 @@ impl std::fmt::Debug for AttributeSeed {
     }
 }
 
-/// HKDF-SHA-256 (RFC 5869) of the seed, extracted once; each salt is one expansion block.
-pub(crate) struct Salts {
-    keyed: HmacKey,
+/// Derives the salts of one object version. Ascending indices are cheapest, so each walk takes its own clone.
+#[derive(Clone)]
+pub(crate) enum Salts {
+    /// HKDF-SHA-256 (RFC 5869) of the seed, extracted once; each salt is one expansion block.
+    Flat(Arc<HmacKey>),
+    Tree(SeedTree),
 }
 
 impl Salts {
-    pub(crate) fn new(seed: &AttributeSeed) -> Self {
+    /// The salts of a tree with this many leaves.
+    pub(crate) fn new(seed: &AttributeSeed, leaves: u64) -> Self {
+        if seed.is_tree {
+            return Self::Tree(SeedTree::new(NodePosition::root(leaves), seed.bytes));
+        }
         let prk = HmacKey::new(ATTRIBUTE_SALT.as_bytes()).mac(&[seed.expose()]);
-        Self { keyed: HmacKey::new(&prk) }
+        Self::Flat(Arc::new(HmacKey::new(&prk)))
     }
 
-    /// HKDF-Expand with the leaf's index (u64, big-endian) as info: one block, so the counter byte is 1.
-    pub(crate) fn at(&self, index: u64) -> Salt {
-        let [a, b, c, d, e, f, g, h] = index.to_be_bytes();
-        self.keyed.mac(&[&[a, b, c, d, e, f, g, h, 1]])
+    pub(crate) fn at(&mut self, index: u64) -> Salt {
+        match self {
+            // HKDF-Expand with the leaf's index (u64, big-endian) as info: one block, so the counter byte is 1.
+            Self::Flat(key) => {
+                let [a, b, c, d, e, f, g, h] = index.to_be_bytes();
+                key.mac(&[&[a, b, c, d, e, f, g, h, 1]])
+            }
+            Self::Tree(tree) => tree.seed(NodePosition::leaf(index)).expect("the layout puts every leaf in the tree"),
+        }
     }
 }
 

@@ -56,6 +56,12 @@ pub enum ViewError {
     /// The object exceeds a limit, has duplicate paths, or has an inconsistent coarser form.
     #[error(transparent)]
     Object(#[from] ObjectError),
+    /// Too few or too many seeds for the disclosed leaves.
+    #[error("number of seeds does not fit the disclosed leaves")]
+    SeedCount,
+    /// Too few or too many units were joined with a proof.
+    #[error("number of units does not fit the proof")]
+    UnitCount,
 }
 
 /// Why a streamed payload cannot be read as a view.

@@ -64,7 +64,12 @@ impl<R: Read> CborItemReader<R> {
 
     /// Skips the next item.
     pub(super) fn pass(&mut self) -> Result<(), ReadError> {
-        self.next(codec::item_end).map(drop)
+        self.raw().map(drop)
+    }
+
+    /// Returns the bytes of the next item.
+    pub(super) fn raw(&mut self) -> Result<&[u8], ReadError> {
+        self.next(codec::item_end)
     }
 
     /// Makes sure that nothing follows.

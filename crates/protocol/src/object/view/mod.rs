@@ -1,11 +1,13 @@
 //! Views: the part of an object that one audience receives, and its verification against the PUBLISH log record.
 //!
 //! A full copy ships the seed and all units in document order; the recipient rebuilds the whole tree. A redacted copy
-//! ships disclosed units with their salts, and hashes of the largest subtrees that hold nothing disclosed.
+//! ships disclosed units with their salts or the seeds of those, and hashes of the largest subtrees that hold nothing disclosed.
 
 mod error;
 mod items;
+pub mod parts;
 pub(in crate::object) mod read;
+pub(in crate::object) mod seeded;
 pub(in crate::object) mod wire;
 mod write;
 

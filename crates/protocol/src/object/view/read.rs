@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use super::items::CborItemReader;
-use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, ViewUnit};
+use super::seeded::SeededLeaves;
+use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, ViewUnit};
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{CodecError, encode};
 use crate::ids::{NodeHash, ObjectRoot};
@@ -16,6 +17,7 @@ use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::tree_leaf::{LeafContent, LeafHasher, parent};
+use crate::object::unit::Attribute;
 use crate::object::units::Units;
 
 /// Verifies a received payload against its PUBLISH log record.
@@ -32,19 +34,23 @@ pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, View
 /// # Errors
 /// As [`verify`], or an I/O error.
 pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
+    Ok(read_checked(payload, share)?.into_verified(share))
+}
+
+/// [`read`], but keeps the proof.
+pub(in crate::object) fn read_checked(payload: impl Read, share: &PublishShare) -> Result<ParsedView, ReadError> {
     let mut openings = DisclosedLeafHasher::new(share.padded_count);
     let mut disclosed = Subtrees::default();
-    let claimed = UnverifiedView::read(payload, |unit, markings| {
+    let parsed = ParsedView::read(payload, |unit, markings| {
         openings.open(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
     })?;
-    Ok(claimed.verified(share, openings.units, disclosed.as_slice())?)
+    parsed.check(share, openings.units, &disclosed)?;
+    Ok(parsed)
 }
 
 /// Reads a payload that [`read`] accepted with this share before.
 pub(in crate::object) fn read_again(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    let UnverifiedView { units, full, .. } =
-        UnverifiedView::of_items(CborItemReader::of_canonical(payload), |_, _| Ok(()))?;
-    Ok(VerifiedView { share: share.clone(), units, full })
+    Ok(ParsedView::of_items(CborItemReader::of_canonical(payload), |_, _| Ok(()))?.into_verified(share))
 }
 
 /// Narrows the error type for an in-memory source, which cannot have I/O errors.
@@ -55,15 +61,23 @@ pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, V
     })
 }
 
-/// A parsed payload that is canonical and within limits, but not yet verified.
-pub(in crate::object) struct UnverifiedView {
+/// A parsed payload that is canonical and within limits. Parsing alone verifies nothing.
+pub(in crate::object) struct ParsedView {
     markings: Vec<Marking>,
-    units: Units,
-    full: Option<FullPart>,
-    pub(in crate::object) redacted: Option<RedactedPart>,
+    pub(in crate::object) units: Units,
+    /// For each unit, the number of its marking and how many attributes it shows.
+    shapes: Vec<(u32, u32)>,
+    pub(in crate::object) proof: ProofPart,
 }
 
-impl UnverifiedView {
+/// The part of a payload that ties its units to the root.
+pub(in crate::object) enum ProofPart {
+    Full(FullPart),
+    Explicit(RedactedPart),
+    Seeded(SeededPart),
+}
+
+impl ParsedView {
     /// Parses the payload, calling `visit` with each wire-format unit and the marking table.
     pub(in crate::object) fn read(
         payload: impl Read,
@@ -96,6 +110,7 @@ impl UnverifiedView {
         let mut paths = PathSizeBudget::default();
         let lengths: Vec<usize> = markings.iter().map(|marking| encode(marking).len()).collect();
         let mut next = 0;
+        let mut shapes = Vec::new();
         for _ in 0..payload.array()? {
             let unit: ViewUnit = payload.item()?;
             check_limits(&unit, &units)?;
@@ -108,6 +123,7 @@ impl UnverifiedView {
             next = next.max(unit.marking + 1);
             let marking = markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?.clone();
             visit(&unit, &markings)?;
+            shapes.push((unit.marking, unit.leaves.len() as u32));
             units.push(unit.into_unit(marking));
         }
         if units.is_empty() {
@@ -117,60 +133,106 @@ impl UnverifiedView {
         if next as usize != markings.len() || distinct.len() != markings.len() {
             return Err(ViewError::MarkingTable.into());
         }
-        let mut full = None;
-        let mut redacted = None;
+        let mut proofs = Vec::new();
         let mut last = UNITS;
         while let Some(key) = key(&mut payload)? {
             match key {
-                FULL if last < key => full = Some(payload.item()?),
-                REDACTED if last < key => redacted = Some(payload.item()?),
+                FULL if last < key => proofs.push(ProofPart::Full(payload.item()?)),
+                REDACTED if last < key => proofs.push(ProofPart::Explicit(payload.item()?)),
+                TREE_FULL if last < key => proofs.push(ProofPart::Full(payload.item::<FullPart>()?.with_seed_tree())),
+                SEEDED if last < key => proofs.push(ProofPart::Seeded(payload.item()?)),
                 EXTENSION_KEY_MIN.. if last < key => payload.pass()?,
                 _ => return Err(unknown()),
             }
             last = key;
         }
         payload.end()?;
-        Ok(Self { markings, units, full, redacted })
+        let proof = proofs.pop().filter(|_| proofs.is_empty()).ok_or(ViewError::Form)?;
+        Ok(Self { markings, units, shapes, proof })
     }
 
     /// Verifies the payload against `share`. `opened` counts the units with an opening; `disclosed` holds their subtree hashes.
-    fn verified(
-        self,
-        share: &PublishShare,
-        opened: usize,
-        disclosed: &[SubtreeNode],
-    ) -> Result<VerifiedView, ViewError> {
-        let Self { markings, units, full, redacted } = self;
+    fn check(&self, share: &PublishShare, opened: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
         // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
-        if markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
+        if self.markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
             return Err(ViewError::ShareMarkingTooWeak);
         }
-        let (root, leaves) = match (&full, redacted) {
-            (Some(full), None) if opened == 0 => {
-                let tree = AttributeTree::from_units(&units, full.native_digest, full.seed.clone())?;
-                (tree.object_root(), tree.padded_count())
+        let root = match &self.proof {
+            ProofPart::Full(full) if opened == 0 => {
+                let tree = AttributeTree::from_units(&self.units, full.native_digest, full.seed.clone())?;
+                if tree.padded_count() != share.padded_count {
+                    return Err(ViewError::PaddedCount { found: tree.padded_count(), expected: share.padded_count });
+                }
+                tree.object_root()
             }
-            (None, Some(part)) if opened == units.len() => {
-                check_distinct_paths(&units)?;
-                if !units.iter().all(|unit| coarser::are_consistent(&unit, ValueNeeded::No)) {
-                    return Err(ViewError::Object(ObjectError::CoarserForm));
-                }
-                let mut rest = part.rest.iter().copied();
-                let root = fold(share.depth(), disclosed, &mut |_, _| rest.next())?;
-                if rest.next().is_some() {
-                    return Err(ViewError::RestCount);
-                }
-                (root, share.padded_count)
+            ProofPart::Explicit(part) if opened == self.units.len() => {
+                self.redacted_root(share, disclosed, &part.rest)?
+            }
+            ProofPart::Seeded(part) if opened == 0 => {
+                let disclosed = self.hash_seeded(&self.seeded_leaves(part, share)?)?;
+                self.redacted_root(share, &disclosed, &part.rest)?
             }
             _ => return Err(ViewError::Form),
         };
-        if leaves != share.padded_count {
-            return Err(ViewError::PaddedCount { found: leaves, expected: share.padded_count });
+        if root == share.object_root { Ok(()) } else { Err(ViewError::Root) }
+    }
+
+    fn redacted_root(
+        &self,
+        share: &PublishShare,
+        disclosed: &Subtrees,
+        rest: &[NodeHash],
+    ) -> Result<ObjectRoot, ViewError> {
+        check_distinct_paths(&self.units)?;
+        if !self.units.iter().all(|unit| coarser::are_consistent(&unit, ValueNeeded::No)) {
+            return Err(ViewError::Object(ObjectError::CoarserForm));
         }
-        if root != share.object_root {
-            return Err(ViewError::Root);
+        let mut rest = rest.iter().copied();
+        let root = fold(share.depth(), disclosed.as_slice(), &mut |_, _| rest.next())?;
+        if rest.next().is_some() { Err(ViewError::RestCount) } else { Ok(root) }
+    }
+
+    /// Places the units in the tree as `part` says.
+    pub(in crate::object) fn seeded_leaves(
+        &self,
+        part: &SeededPart,
+        share: &PublishShare,
+    ) -> Result<SeededLeaves, ViewError> {
+        SeededLeaves::new(part, self.shapes.iter().map(|(_, shown)| *shown), share.padded_count)
+    }
+
+    fn hash_seeded(&self, leaves: &SeededLeaves) -> Result<Subtrees, ViewError> {
+        let markings: Vec<Vec<u8>> = self.markings.iter().map(encode).collect();
+        let mut hasher = LeafHasher::default();
+        let mut disclosed = Subtrees::default();
+        let mut salts = leaves.salts();
+        let mut put = |content: &LeafContent<'_>| -> Result<(), ViewError> {
+            let (index, salt) = salts.next().ok_or(ViewError::SeedCount)?;
+            disclosed.push_leaf(index, hasher.hash(&salt, index, content));
+            Ok(())
+        };
+        for ((unit, (marking, _)), &attributes) in self.units.iter().zip(&self.shapes).zip(&leaves.attributes) {
+            let marking = markings.get(*marking as usize).ok_or(ViewError::MarkingTable)?;
+            put(&LeafContent::Unit {
+                marking,
+                kind: unit.kind,
+                type_name: &unit.type_name,
+                uuid: unit.uuid,
+                attributes,
+            })?;
+            for Attribute { path, value } in &unit.attributes {
+                put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value })?;
+            }
         }
-        Ok(VerifiedView { share: share.clone(), units, full })
+        Ok(disclosed)
+    }
+
+    fn into_verified(self, share: &PublishShare) -> VerifiedView {
+        let full = match self.proof {
+            ProofPart::Full(full) => Some(full),
+            ProofPart::Explicit(_) | ProofPart::Seeded(_) => None,
+        };
+        VerifiedView { share: share.clone(), units: self.units, full }
     }
 }
 
@@ -213,7 +275,7 @@ impl DisclosedLeafHasher {
         Self { hasher: LeafHasher::default(), total, next: SYSTEM_LEAVES, encoded: Vec::new(), units: 0 }
     }
 
-    /// Calls `put` with the leaf hashes of a unit and its attributes. A full copy has no per-unit salts, so `put` is not called.
+    /// Calls `put` with the leaf hashes of a unit and its attributes. Without explicit salts, `put` is not called.
     pub(in crate::object) fn open(
         &mut self,
         unit: &ViewUnit,

@@ -14,6 +14,8 @@ pub(super) const MARKINGS: u64 = 0;
 pub(super) const UNITS: u64 = 1;
 pub(super) const FULL: u64 = 2;
 pub(super) const REDACTED: u64 = 3;
+pub(super) const TREE_FULL: u64 = 4;
+pub(super) const SEEDED: u64 = 5;
 /// Spare capacity in a decoded path, so that prepending a typical prefix (`Event`, `Attribute`, UUID) does not reallocate.
 const USUAL_PREFIX_STEPS: usize = 3;
 
@@ -27,12 +29,15 @@ pub(crate) struct ViewPayload {
     /// Full copy: in document order. Redacted copy: by index.
     #[n(1)]
     pub(crate) units: Vec<ViewUnit>,
-    /// Full copy only.
+    /// Full copy with flat salts only.
     #[n(2)]
     pub(crate) full: Option<FullPart>,
-    /// Redacted copy only.
+    /// Redacted copy with explicit salts only.
     #[n(3)]
     pub(crate) redacted: Option<RedactedPart>,
+    /// Redacted copy with seeds only.
+    #[n(5)]
+    pub(crate) seeded: Option<SeededPart>,
 }
 
 /// The data needed to rebuild the whole attribute tree. Only full copies have it.
@@ -45,7 +50,44 @@ pub(crate) struct FullPart {
     pub(crate) native_digest: [u8; 32],
 }
 
-/// The data needed to compute the root of a redacted copy.
+impl FullPart {
+    /// Marks a part that was read under [`TREE_FULL`]. Only that key names the scheme.
+    pub(super) fn with_seed_tree(self) -> Self {
+        Self { seed: AttributeSeed::tree(*self.seed.expose()), native_digest: self.native_digest }
+    }
+}
+
+/// The data needed to compute the root of a redacted copy with seeds.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct SeededPart {
+    /// As in [`RedactedPart`].
+    #[n(0)]
+    pub(crate) rest: Vec<NodeHash>,
+    /// Seeds of the largest subtrees that have only disclosed leaves, from left to right.
+    #[n(1)]
+    pub(crate) seeds: Vec<ByteArray<SALT_BYTES>>,
+    /// By ascending unit.
+    #[n(2)]
+    pub(crate) gaps: Vec<Gap>,
+}
+
+/// The hidden leaves before and inside one disclosed unit.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(array)]
+pub(crate) struct Gap {
+    /// The unit's number in the payload.
+    #[n(0)]
+    pub(crate) unit: u32,
+    /// Leaves between the previous unit, or the system region, and this unit.
+    #[n(1)]
+    pub(crate) skipped: u64,
+    /// Ascending offsets of the attributes that are not shown.
+    #[n(2)]
+    pub(crate) withheld: Vec<u32>,
+}
+
+/// The data needed to compute the root of a redacted copy with explicit salts.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct RedactedPart {
@@ -88,7 +130,7 @@ pub(crate) struct UnitOpening {
     pub(crate) attributes: u32,
 }
 
-/// On the wire: [tail, value] in a full copy, [tail, value, offset in the unit, salt] in a redacted one.
+/// On the wire: [tail, value], or with explicit salts [tail, value, offset in the unit, salt].
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ViewLeaf {
     pub(crate) tail: Path,
@@ -173,7 +215,7 @@ impl<'u> ViewUnitRef<'u> {
         Self::with_leaves(unit, marking, None, |_| Some(None))
     }
 
-    /// Includes the attributes for which `open(offset)` is `Some`. The inner option holds offset and salt for a redacted copy.
+    /// Includes the attributes for which `open(offset)` is `Some`. The inner option holds the offset and an explicit salt.
     pub(super) fn with_leaves(
         unit: &'u Unit,
         marking: u32,
@@ -234,4 +276,13 @@ impl<'b, C> Decode<'b, C> for AttributeSeed {
         let bytes = d.bytes()?.try_into().map_err(|_| decode::Error::message("a seed must have 32 bytes").at(at))?;
         Ok(Self::new(bytes))
     }
+}
+
+type ViewEncodeResult = Result<(), encode::Error<std::convert::Infallible>>;
+
+/// Encodes the few items around the units of a payload.
+pub(super) fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> ViewEncodeResult) -> Vec<u8> {
+    let mut out = Vec::new();
+    write(&mut Encoder::new(&mut out)).expect("writing to a Vec cannot fail");
+    out
 }

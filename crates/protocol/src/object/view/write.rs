@@ -3,15 +3,17 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use minicbor::Encoder;
-
-use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, UnitOpening, ViewUnitRef};
+use super::seeded::SeededPartBuilder;
+use super::wire::{
+    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, UnitOpening, ViewUnitRef,
+    head,
+};
 use super::{VerifiedView, ViewError};
 use crate::codec::{VecWriter, encode};
-use crate::ids::NodeHash;
 use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
+use crate::object::seed_tree::NodePosition;
 use crate::object::unit::{Attribute, Unit};
 
 /// Encoded payloads up to this size are cached.
@@ -33,17 +35,26 @@ struct Redaction {
     units: usize,
     /// Layout indices of the regions with a disclosed unit, in tree order.
     regions: Vec<u32>,
-    rest: Vec<NodeHash>,
+    proof: RedactionProof,
+}
+
+enum RedactionProof {
+    Explicit(RedactedPart),
+    Seeded(SeededPart),
 }
 
 impl<'t> View<'t> {
-    pub(in crate::object) fn of(
+    /// Without `allows_seeds`, a view of a seed tree gets explicit salts, even if it hides nothing.
+    fn of(
         tree: &'t AttributeTree<'t>,
+        allows_seeds: bool,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<Self, ViewError> {
         let mut shown = Vec::with_capacity(tree.units.len() + tree.units.values());
-        let mut units = 0;
         let mut regions = vec![false; tree.layout.regions.len()];
+        let mut next: Vec<u64> = tree.layout.regions.iter().map(|region| region.start).collect();
+        // The first leaf of each disclosed unit, and where the flags of its attributes are.
+        let mut placed = Vec::new();
         for (number, (unit, region)) in tree.units.iter().zip(&tree.layout.of_units).enumerate() {
             let start = shown.len();
             shown.push(keep(number, &unit, None));
@@ -54,21 +65,36 @@ impl<'t> View<'t> {
             if let Some(shown) = shown.get_mut(start) {
                 *shown = stays;
             }
-            units += usize::from(stays);
+            if let Some(index) = next.get_mut(*region as usize) {
+                placed.extend(stays.then_some((*index, start + 1..shown.len())));
+                *index += (shown.len() - start) as u64;
+            }
             if let Some(region) = regions.get_mut(*region as usize) {
                 *region |= stays;
             }
         }
+        let units = placed.len();
         if units == 0 {
             return Err(ViewError::Empty);
         }
-        if !shown.contains(&false) {
+        if !shown.contains(&false) && (allows_seeds || !tree.seed.is_tree()) {
             return Ok(Self::new(tree, None));
         }
         let in_tree = tree.layout.in_tree_order().into_iter().map(|(number, _)| number);
         let regions = in_tree.filter(|number| regions.get(*number as usize) == Some(&true)).collect();
         let rest = tree.hidden(&shown);
-        Ok(Self::new(tree, Some(Redaction { shown, units, regions, rest })))
+        let proof = if allows_seeds && tree.seed.is_tree() {
+            placed.sort_unstable_by_key(|(index, _)| *index);
+            let mut part = SeededPartBuilder::new();
+            for (index, flags) in placed {
+                part.add_unit(index, shown.get(flags).unwrap_or_default());
+            }
+            let root = (NodePosition::root(tree.layout.leaves), *tree.seed.expose());
+            RedactionProof::Seeded(part.finish(&[root], rest)?)
+        } else {
+            RedactionProof::Explicit(RedactedPart { rest })
+        };
+        Ok(Self::new(tree, Some(Redaction { shown, units, regions, proof })))
     }
 
     fn new(tree: &'t AttributeTree<'t>, redaction: Option<Redaction>) -> Self {
@@ -143,12 +169,15 @@ impl<'t> View<'t> {
             None => {
                 self.write_document(out)?;
                 let part = FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest };
-                out.write_all(&head(|e| e.u64(FULL)?.encode(&part)?.ok()))
+                let key = if part.seed.is_tree() { TREE_FULL } else { FULL };
+                out.write_all(&head(|e| e.u64(key)?.encode(&part)?.ok()))
             }
             Some(redaction) => {
                 self.write_disclosed(redaction, out)?;
-                let part = RedactedPart { rest: redaction.rest.clone() };
-                out.write_all(&head(|e| e.u64(REDACTED)?.encode(&part)?.ok()))
+                out.write_all(&head(|e| match &redaction.proof {
+                    RedactionProof::Explicit(part) => e.u64(REDACTED)?.encode(part)?.ok(),
+                    RedactionProof::Seeded(part) => e.u64(SEEDED)?.encode(part)?.ok(),
+                }))
             }
         }
     }
@@ -192,6 +221,8 @@ impl<'t> View<'t> {
         let numbers: Vec<Option<u32>> = (0..layout.regions.len() as u32)
             .map(|region| (first..).zip(regions).find(|(_, wanted)| **wanted == region).map(|(number, _)| number))
             .collect();
+        let is_explicit = matches!(redaction.proof, RedactionProof::Explicit(_));
+        let mut salts = self.tree.salts.clone();
         let mut shown = redaction.shown.as_slice();
         let mut encoded = Vec::new();
         for (unit, region) in self.tree.units.iter().zip(&layout.of_units) {
@@ -203,11 +234,12 @@ impl<'t> View<'t> {
             let index = *next;
             *next += 1 + attributes as u64;
             if let (Some(marking), Some((true, flags))) = (marking, flags.split_first()) {
-                let salt = |index| self.tree.salts.at(index).into();
-                let opening = UnitOpening { index, salt: salt(index), attributes: attributes as u32 };
-                let unit = ViewUnitRef::with_leaves(&unit, *marking, Some(opening), |offset| {
+                let mut salt = |index: u64| is_explicit.then(|| salts.at(index));
+                let opening =
+                    salt(index).map(|salt| UnitOpening { index, salt: salt.into(), attributes: attributes as u32 });
+                let unit = ViewUnitRef::with_leaves(&unit, *marking, opening, |offset| {
                     let is_shown = flags.get(offset as usize) == Some(&true);
-                    is_shown.then(|| Some((offset, salt(index + 1 + u64::from(offset)))))
+                    is_shown.then(|| salt(index + 1 + u64::from(offset)).map(|salt| (offset, salt.into())))
                 });
                 put(&mut encoded, &unit);
                 visit(index, &encoded)?;
@@ -222,14 +254,6 @@ impl std::fmt::Debug for View<'_> {
         let form = if self.is_full() { "full" } else { "redacted" };
         write!(f, "View({form}, {} units)", self.unit_count())
     }
-}
-
-type ViewEncodeResult = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
-
-fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> ViewEncodeResult) -> Vec<u8> {
-    let mut out = Vec::new();
-    write(&mut Encoder::new(&mut out)).expect("writing to a Vec cannot fail");
-    out
 }
 
 fn put(encoded: &mut Vec<u8>, unit: &ViewUnitRef<'_>) {
@@ -272,6 +296,14 @@ impl AttributeTree<'_> {
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<View<'_>, ViewError> {
-        View::of(self, keep)
+        View::of(self, true, keep)
+    }
+
+    /// Like [`AttributeTree::view_attributes`], in a form of wire versions 1 and 2: a view of a seed tree gets explicit salts.
+    pub fn view_without_seed_tree(
+        &self,
+        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
+    ) -> Result<View<'_>, ViewError> {
+        View::of(self, false, keep)
     }
 }

@@ -1,5 +1,8 @@
 //! Attribute tree, views and redaction: what must verify, and one test per way of being wrong.
 
+mod parts;
+mod seed_tree;
+
 use proptest::prelude::*;
 
 use crate::codec;
@@ -424,7 +427,7 @@ fn the_example_of_the_specification_is_true() {
     let marking = codec::encode(&container.marking);
     let units = Units::from(vec![container]);
     let tree = AttributeTree::from_units(&units, [9; 32], seed()).unwrap();
-    let salts = Salts::new(&seed());
+    let mut salts = Salts::new(&seed(), 4);
     let own = LeafContent::Unit {
         marking: &marking,
         kind: UnitKind::Container,
@@ -439,7 +442,7 @@ fn the_example_of_the_specification_is_true() {
     let leaf_2 = hasher.last_leaf().to_vec();
     hasher.hash(&salts.at(3), 3, &attribute);
     let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
-    let spec = include_str!("../../../../protocol-spec/04-object.md");
+    let spec = include_str!("../../../../../protocol-spec/04-object.md");
     let lines = [
         format!("salt_2       {}", hex(&salts.at(2))),
         format!("leaf 2       {}", hex(&leaf_2)),

@@ -1,0 +1,280 @@
+//! Splits a payload into its units and its proof, and joins them again byte for byte. Nothing here verifies a view.
+//!
+//! A detached unit is encoded as in a full copy, but with its marking in place of a number in the marking table. It has no index or
+//! salt, so its bytes are the same in every version and copy that shows the same fields.
+
+use std::collections::BTreeMap;
+use std::io::{self, Cursor, Read};
+use std::ops::Range;
+
+use minicbor::bytes::{ByteArray, ByteVec};
+use minicbor::{Decode, Decoder, Encode, decode};
+
+use super::items::CborItemReader;
+use super::wire::{FULL, FullPart, MARKINGS, REDACTED, SEEDED, TREE_FULL, UNITS, UnitOpening, ViewUnit, head};
+use super::write::View;
+use super::{ReadError, VerifiedView, ViewError};
+use crate::codec::{self, CodecError, encode};
+use crate::diagnostic::ensure;
+use crate::limits::OBJECT_MARKINGS_MAX;
+use crate::object::marking::Marking;
+use crate::object::publish_share::PublishShare;
+use crate::object::tree_leaf::SALT_BYTES;
+use crate::object::unit::Unit;
+use crate::object::units::Units;
+
+/// The key of the marking in a unit's map.
+const UNIT_MARKING: u64 = 3;
+
+/// Everything in a payload but its units. It is as secret as the content, because it lets anyone test a guess of it.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ViewProof {
+    /// The encoded entries of the marking table.
+    #[n(0)]
+    markings: Vec<ByteVec>,
+    #[n(1)]
+    units: u64,
+    /// The keys and encoded values that follow the units.
+    #[n(2)]
+    entries: Vec<(u64, ByteVec)>,
+    /// A CBOR sequence of [`ExplicitSalts`], which is decoded unit by unit.
+    #[cbor(n(3), with = "minicbor::bytes")]
+    salts: Vec<u8>,
+}
+
+/// What was taken out of one unit of a copy with explicit salts.
+#[derive(Encode, Decode)]
+struct ExplicitSalts {
+    #[n(0)]
+    unit: u64,
+    #[n(1)]
+    opening: Option<UnitOpening>,
+    #[n(2)]
+    leaves: Vec<Option<(u32, ByteArray<SALT_BYTES>)>>,
+}
+
+impl ViewProof {
+    /// The encoded proof.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        encode(self)
+    }
+
+    /// The inverse of [`ViewProof::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, ViewError> {
+        Ok(codec::decode(bytes, usize::MAX)?)
+    }
+
+    /// The number of units in the payload.
+    pub fn unit_count(&self) -> u64 {
+        self.units
+    }
+
+    /// Whether the payload is a full copy.
+    pub fn is_full(&self) -> bool {
+        self.full_part().is_some()
+    }
+
+    /// Whether the payload has a salt for each field, so that the proof grows with the view.
+    pub fn has_explicit_salts(&self) -> bool {
+        matches!(self.entries.first(), Some((REDACTED, _)))
+    }
+
+    /// Whether the payload has a form that only readers of wire version 3 know.
+    pub fn has_seed_tree(&self) -> bool {
+        matches!(self.entries.first(), Some((TREE_FULL | SEEDED, _)))
+    }
+
+    fn full_part(&self) -> Option<FullPart> {
+        match self.entries.first()? {
+            (FULL, part) => minicbor::decode(part).ok(),
+            (TREE_FULL, part) => minicbor::decode(part).ok().map(FullPart::with_seed_tree),
+            _ => None,
+        }
+    }
+}
+
+impl std::fmt::Debug for ViewProof {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "ViewProof({} units)", self.units)
+    }
+}
+
+/// Calls `visit` with each detached unit of a payload, in order, and returns the rest.
+///
+/// # Errors
+/// The payload does not have the shape of a view. An error of the source or of `visit` becomes [`ReadError::Source`].
+pub fn split(payload: impl Read, mut visit: impl FnMut(&[u8]) -> io::Result<()>) -> Result<ViewProof, ReadError> {
+    let mut payload = CborItemReader::new(payload);
+    let entries = payload.map()?.checked_sub(2).ok_or(ViewError::Form)?;
+    ensure(payload.item::<u64>()? == MARKINGS, ViewError::Form)?;
+    let markings = payload.array()?;
+    ensure(markings <= OBJECT_MARKINGS_MAX as u64, ViewError::MarkingTable)?;
+    let mut proof = ViewProof { markings: Vec::new(), units: 0, entries: Vec::new(), salts: Vec::new() };
+    for _ in 0..markings {
+        proof.markings.push(payload.raw()?.to_vec().into());
+    }
+    ensure(payload.item::<u64>()? == UNITS, ViewError::Form)?;
+    proof.units = payload.array()?;
+    let mut detached = Vec::new();
+    for number in 0..proof.units {
+        let sent = payload.raw()?;
+        let stripped = take_salts(sent, number, &mut proof.salts)?;
+        let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(sent))?;
+        let marking: u32 = minicbor::decode(unit.marking()).map_err(invalid_shape)?;
+        unit.with_marking(proof.markings.get(marking as usize).ok_or(ViewError::MarkingTable)?, &mut detached);
+        visit(&detached).map_err(ReadError::Source)?;
+    }
+    for _ in 0..entries {
+        proof.entries.push((payload.item()?, payload.raw()?.to_vec().into()));
+    }
+    payload.end()?;
+    Ok(proof)
+}
+
+/// Appends a unit's explicit salts to `salts`, and returns the unit without them. `None` leaves it as it is: it has no salts, or has
+/// extension keys, which encoding it again would lose.
+fn take_salts(sent: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option<Vec<u8>>, ViewError> {
+    if !UnitBytes::parse(sent)?.may_have_opening {
+        return Ok(None);
+    }
+    Ok(codec::decode_front::<ViewUnit>(sent).map(|(mut unit, _)| {
+        let leaves = unit.leaves.iter_mut().map(|leaf| leaf.opened.take()).collect();
+        salts.extend(encode(&ExplicitSalts { unit: number, opening: unit.opening.take(), leaves }));
+        encode(&unit)
+    }))
+}
+
+/// Decodes a detached unit of a view that was verified.
+pub fn decode_unit(bytes: &[u8]) -> Result<Unit, ViewError> {
+    let unit = UnitBytes::parse(bytes)?;
+    let marking: Marking = minicbor::decode(unit.marking()).map_err(invalid_shape)?;
+    let mut numbered = Vec::with_capacity(bytes.len());
+    unit.with_marking(&[0], &mut numbered);
+    Ok(minicbor::decode::<ViewUnit>(&numbered).map_err(invalid_shape)?.into_unit(marking))
+}
+
+/// The inverse of [`split`]. Reading fails with [`io::ErrorKind::InvalidData`] if the units do not fit the proof.
+pub fn join<U: AsRef<[u8]>, I: Iterator<Item = io::Result<U>>>(proof: ViewProof, units: I) -> JoinedView<I> {
+    let entries = 2 + proof.entries.len() as u64;
+    let mut front = head(|e| e.map(entries)?.u64(MARKINGS)?.array(proof.markings.len() as u64)?.ok());
+    proof.markings.iter().for_each(|marking| front.extend_from_slice(marking));
+    front.extend(head(|e| e.u64(UNITS)?.array(proof.units)?.ok()));
+    let numbers = (0u32..).zip(&proof.markings).map(|(number, marking)| (marking.to_vec(), encode(&number))).collect();
+    JoinedView { proof, units, numbers, next: 0, salts_read: 0, buffer: Cursor::new(front), is_finished: false }
+}
+
+/// A payload that is put together while it is read.
+pub struct JoinedView<I> {
+    proof: ViewProof,
+    units: I,
+    /// The encoded number of each encoded marking.
+    numbers: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The number of the next unit.
+    next: u64,
+    salts_read: usize,
+    buffer: Cursor<Vec<u8>>,
+    is_finished: bool,
+}
+
+impl<I> JoinedView<I> {
+    /// Fills the buffer with the next unit, or with the end of the payload if there is none.
+    fn refill(&mut self, unit: Option<&[u8]>) -> Result<(), ViewError> {
+        ensure(unit.is_some() == (self.next < self.proof.units), ViewError::UnitCount)?;
+        self.buffer.set_position(0);
+        let buffer = self.buffer.get_mut();
+        buffer.clear();
+        let Some(unit) = unit else {
+            for (key, value) in &self.proof.entries {
+                buffer.extend(encode(key));
+                buffer.extend_from_slice(value);
+            }
+            self.is_finished = true;
+            return Ok(());
+        };
+        let unit = UnitBytes::parse(unit)?;
+        unit.with_marking(self.numbers.get(unit.marking()).ok_or(ViewError::MarkingTable)?, buffer);
+        let mut pending = Decoder::new(self.proof.salts.get(self.salts_read..).unwrap_or_default());
+        let mut ahead = pending.clone();
+        if ahead.array().is_ok() && ahead.u64().ok() == Some(self.next) {
+            let salts: ExplicitSalts = pending.decode().map_err(invalid_shape)?;
+            self.salts_read += pending.position();
+            let mut unit: ViewUnit = minicbor::decode(buffer).map_err(invalid_shape)?;
+            ensure(unit.leaves.len() == salts.leaves.len(), ViewError::Form)?;
+            unit.opening = salts.opening;
+            unit.leaves.iter_mut().zip(salts.leaves).for_each(|(leaf, opened)| leaf.opened = opened);
+            *buffer = encode(&unit);
+        }
+        self.next += 1;
+        Ok(())
+    }
+}
+
+impl<U: AsRef<[u8]>, I: Iterator<Item = io::Result<U>>> Read for JoinedView<I> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let read = self.buffer.read(out)?;
+            if read > 0 || out.is_empty() || self.is_finished {
+                return Ok(read);
+            }
+            let unit = self.units.next().transpose()?;
+            let refilled = self.refill(unit.as_ref().map(U::as_ref));
+            refilled.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        }
+    }
+}
+
+/// An encoded unit, parsed only as far as its marking.
+struct UnitBytes<'b> {
+    bytes: &'b [u8],
+    marking: Range<usize>,
+    /// More than the prefix and the leaves follows the marking.
+    may_have_opening: bool,
+}
+
+impl<'b> UnitBytes<'b> {
+    fn parse(bytes: &'b [u8]) -> Result<Self, ViewError> {
+        let mut decoder = Decoder::new(bytes);
+        for entries_left in (0..decoder.map().map_err(invalid_shape)?.unwrap_or_default()).rev() {
+            let key = decoder.u64().map_err(invalid_shape)?;
+            let start = decoder.position();
+            decoder.skip().map_err(invalid_shape)?;
+            if key == UNIT_MARKING {
+                return Ok(Self { bytes, marking: start..decoder.position(), may_have_opening: entries_left > 2 });
+            }
+        }
+        Err(ViewError::MarkingTable)
+    }
+
+    fn marking(&self) -> &'b [u8] {
+        self.bytes.get(self.marking.clone()).unwrap_or_default()
+    }
+
+    /// Overwrites `out` with the unit, which has `marking` in place of its own.
+    fn with_marking(&self, marking: &[u8], out: &mut Vec<u8>) {
+        out.clear();
+        out.extend_from_slice(self.bytes.get(..self.marking.start).unwrap_or_default());
+        out.extend_from_slice(marking);
+        out.extend_from_slice(self.bytes.get(self.marking.end..).unwrap_or_default());
+    }
+}
+
+fn invalid_shape(error: decode::Error) -> ViewError {
+    CodecError::Shape(error.to_string()).into()
+}
+
+impl View<'_> {
+    /// [`split`] for a view that was built here.
+    pub fn split(&self, visit: impl FnMut(&[u8]) -> io::Result<()>) -> Result<ViewProof, ReadError> {
+        split(self.to_bytes().as_slice(), visit)
+    }
+}
+
+impl VerifiedView {
+    /// Wraps units without hashing them. The caller must know from authenticated storage that they were verified against `share`.
+    /// The result is a full copy only with the proof of one, and with all its units.
+    pub fn from_authenticated(share: PublishShare, units: Units, proof: Option<&ViewProof>) -> Self {
+        let full = proof.filter(|proof| proof.units == units.len() as u64).and_then(ViewProof::full_part);
+        Self { share, units, full }
+    }
+}
