@@ -220,7 +220,7 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
         changes.extend(ChangeKind::of(&record).map(|kind| (kind, key, record.stored)));
         entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
     }
-    entry::put_all(batch, &entries);
+    entry::put_all(batch, &entries)?;
     feed::append(batch, &changes)
 }
 

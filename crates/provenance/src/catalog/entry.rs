@@ -7,7 +7,8 @@ use zeroize::Zeroizing;
 
 use super::postings::posting;
 use super::runs::{self, PostingRuns, RunId};
-use super::term::{OVERFLOW, Term, UNINDEXED};
+use super::term::{IN_TABLE, OVERFLOW, Term, UNINDEXED};
+use super::term_table::{self, UnitTerms};
 use crate::catalog::Catalog;
 use crate::db::{Batch, Db, decode_row};
 use crate::erasure::{DataKey, EncryptionContext};
@@ -17,6 +18,13 @@ use crate::schema::{Cf, Key};
 
 /// Maximum terms per object: 200,000 indicators with five terms each. An object with more matches every query.
 const TERMS_MAX: usize = 1 << 20;
+/// The terms of an object with at least this many units are stored in a term table.
+const TABLE_UNITS_MIN: u32 = 256;
+/// Maximum terms in a version's table, counted once for each unit that has them, so that a queued entry fits a row. A version with
+/// more is always read whole.
+const UNIT_TERMS_MAX: usize = 3 * TERMS_MAX / 2;
+/// A lookup in a term table gives up after one seek or match for this many units, when reading them all costs little more.
+const UNITS_PER_MATCH: usize = 4;
 /// The terms of larger objects are read one row at a time.
 const BATCHED_UNITS_MAX: u64 = 1_024;
 /// Incremented when the set of indexed terms changes. Revision 1 adds words, topics and sectors.
@@ -24,7 +32,7 @@ const REVISION: u8 = 1;
 const TERM_BYTES: usize = 8;
 const UUID_BYTES: usize = 16;
 
-/// First byte of the keys of [`Cf::Summary`]. Terms have a row of their own because lists do not need them.
+/// First byte of the keys of [`Cf::Summary`]. Terms have a row of their own because lists do not need them. Term tables use 2.
 const DETAILS_ROW: u8 = 0;
 const TERMS_ROW: u8 = 1;
 
@@ -34,6 +42,9 @@ pub struct CatalogEntry {
     terms: Vec<u64>,
     /// The terms that may share an index row with other objects (see `runs`).
     common: Vec<u64>,
+    /// The terms that were added before the first unit.
+    object_terms: Vec<u64>,
+    unit_terms: UnitTerms,
     has_overflowed: bool,
     modified: u64,
     summary: Zeroizing<Vec<u8>>,
@@ -42,7 +53,15 @@ pub struct CatalogEntry {
 impl CatalogEntry {
     /// Creates an entry without terms. `modified` is the last change in seconds, and is raised to the object's version if lower.
     pub fn new(summary: Vec<u8>, modified: u64) -> Self {
-        Self { terms: Vec::new(), common: Vec::new(), has_overflowed: false, modified, summary: summary.into() }
+        Self {
+            terms: Vec::new(),
+            common: Vec::new(),
+            object_terms: Vec::new(),
+            unit_terms: UnitTerms::default(),
+            has_overflowed: false,
+            modified,
+            summary: summary.into(),
+        }
     }
 
     /// For [`Catalog::add_terms`]: makes a version unindexed, so that it matches every query until it gets a new entry.
@@ -55,10 +74,21 @@ impl CatalogEntry {
         self.summary = Zeroizing::new(summary);
     }
 
+    /// Attributes the terms that follow to the next unit, for [`Catalog::units_with`]. Call it for every unit in order, or never.
+    pub fn begin_unit(&mut self) {
+        if self.unit_terms.units == 0 {
+            self.object_terms.clone_from(&self.terms);
+        }
+        self.unit_terms.units += 1;
+    }
+
     /// Adds a term under which the object is found.
     pub fn add(&mut self, term: Term) {
         if !self.has_overflowed {
             self.terms.push(term.first);
+        }
+        if self.unit_terms.units > 0 && self.unit_terms.pairs.len() <= UNIT_TERMS_MAX {
+            self.unit_terms.pairs.push((term.first, self.unit_terms.units - 1));
         }
         if self.terms.len() >= 2 * TERMS_MAX {
             self.normalise();
@@ -81,17 +111,42 @@ impl CatalogEntry {
         }
     }
 
+    /// Moves the terms of a large object out, for its term table.
+    fn take_unit_terms(&mut self) -> Option<UnitTerms> {
+        let mut taken = std::mem::take(&mut self.unit_terms);
+        if self.has_overflowed
+            || taken.units < TABLE_UNITS_MIN
+            || taken.pairs.len() + self.object_terms.len() > UNIT_TERMS_MAX
+        {
+            return None;
+        }
+        self.object_terms.sort_unstable();
+        self.object_terms.dedup();
+        taken.pairs.extend(self.object_terms.iter().copied().zip(taken.units..));
+        taken.pairs.sort_unstable();
+        taken.pairs.dedup();
+        self.terms = vec![IN_TABLE];
+        self.common.clear();
+        Some(taken)
+    }
+
     /// The entry without its details, and the summary.
     fn into_parts(mut self, object: &ObjectRef) -> (StoredEntry, ByteVec) {
         self.normalise();
+        let unit_terms = self.take_unit_terms();
         let modified = Term::modified_since(self.modified.max(object.version.0)).first;
         self.terms.insert(self.terms.partition_point(|term| *term < modified), modified);
         self.common.sort_unstable();
         self.common.dedup();
         let is_small = !self.has_overflowed && self.terms.len() <= runs::TERMS_MAX;
         let common = is_small.then(|| encode_terms(&self.common).into());
-        let entry =
-            StoredEntry { terms: encode_terms(&self.terms), details: Vec::new(), common, revision: Some(REVISION) };
+        let entry = StoredEntry {
+            terms: encode_terms(&self.terms),
+            details: Vec::new(),
+            common,
+            revision: Some(REVISION),
+            unit_terms,
+        };
         (entry, std::mem::take(&mut *self.summary).into())
     }
 }
@@ -139,23 +194,30 @@ pub(crate) struct StoredEntry {
     /// The [`REVISION`] that created the entry. Only set until the entry is stored.
     #[n(3)]
     revision: Option<u8>,
+    /// The terms for the term table. Only set until the entry is stored.
+    #[n(4)]
+    unit_terms: Option<UnitTerms>,
 }
 
 impl StoredEntry {
     /// For an object whose content is unknown: it may have been modified at any time.
     pub(crate) fn unindexed(details: Vec<u8>) -> Self {
         let terms = encode_terms(&[UNINDEXED, Term::modified_since(u64::MAX).first]);
-        Self { terms, details, common: None, revision: None }
+        Self { terms, details, common: None, revision: None, unit_terms: None }
     }
 
     pub(crate) fn read(db: &Db, key: &Key) -> Result<Option<Self>> {
         let Some(terms) = db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { return Ok(None) };
         let details = db.get(Cf::Summary, details_key(key))?.unwrap_or_default();
-        Ok(Some(Self { terms, details, common: None, revision: None }))
+        Ok(Some(Self { terms, details, common: None, revision: None, unit_terms: None }))
     }
 
     pub(crate) fn is_unindexed(&self) -> bool {
         decode_terms(&self.terms).next() == Some(UNINDEXED)
+    }
+
+    pub(super) fn is_in_table(&self) -> bool {
+        is_in_table(&self.terms)
     }
 
     pub(crate) fn has_lost_details(&self) -> bool {
@@ -166,6 +228,10 @@ impl StoredEntry {
     pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
         self.put_rows(batch, key, &self.terms);
         decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
+    }
+
+    fn put_unit_terms(&self, batch: &mut Batch<'_>, key: &Key) -> Result<()> {
+        self.unit_terms.as_ref().map_or(Ok(()), |terms| term_table::insert(batch, key, terms))
     }
 
     fn put_rows(&self, batch: &mut Batch<'_>, key: &Key, terms: &[u8]) {
@@ -181,7 +247,7 @@ impl StoredEntry {
 }
 
 /// Writes the entries of new versions.
-pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
+pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -> Result<()> {
     let mut singles = Vec::new();
     for entries in entries.chunks(runs::OBJECTS_MAX) {
         let runs = PostingRuns::new(entries.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
@@ -200,6 +266,7 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
     // Inserting in key order makes better use of the CPU cache.
     singles.sort_unstable_by_key(|(term, _)| *term);
     singles.into_iter().for_each(|(term, key)| batch.put(Cf::Index, posting(term, key.as_ref()), []));
+    entries.iter().try_for_each(|(key, entry)| entry.put_unit_terms(batch, key))
 }
 
 pub(crate) fn put_details(batch: &mut Batch<'_>, key: &Key, sealed: &[u8]) {
@@ -219,11 +286,12 @@ pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
 fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> {
     let db = batch.db();
     let own = row_key(TERMS_ROW, key);
-    let Some(row) = db.get(Cf::Summary, &own)? else { return Ok(()) };
+    let row = db.get(Cf::Summary, &own)?.unwrap_or_default();
     if let Some(id) = split_terms(&row).1.filter(|_| !batch.deleted_entries.contains(own.as_ref())) {
         runs::remove(batch, key, id, decode_terms(&row))?;
     }
     let mut terms: Vec<u64> = decode_terms(&row).collect();
+    term_table::remove(batch, key, &mut terms)?;
     remove_terms(&mut terms, kept);
     let prefix = own.as_ref().get(..=UUID_BYTES).unwrap_or_default();
     // Later versions first: during a migration the next one is still unindexed, which ends the search.
@@ -300,6 +368,7 @@ impl Catalog {
             batch.put_row(Cf::Object, &key, &record);
         }
         delete_postings(&mut batch, &key, &entry.terms)?;
+        entry.put_unit_terms(&mut batch, &key)?;
         StoredEntry { details, ..entry }.put(&mut batch, &key);
         batch.commit_unsynced()
     }
@@ -371,10 +440,39 @@ impl Catalog {
         for together in records.chunk_by(|a, b| a.units.max(b.units) <= BATCHED_UNITS_MAX) {
             let keys = together.iter().map(|record| Ok(row_key(TERMS_ROW, &self.logs.object_key(&record.object)?)));
             let rows = self.db.get_many(Cf::Summary, &keys.collect::<Result<Vec<_>>>()?)?;
-            let has_all = |row: Vec<u8>| groups.iter().all(|terms| terms.iter().any(|term| has_term(&row, *term)));
-            matches.extend(rows.into_iter().map(|row| row.is_none_or(has_all)));
+            for (record, row) in together.iter().zip(rows) {
+                matches.push(row.map_or(Ok(true), |row| self.may_have_all(record, &row, groups))?);
+            }
         }
         Ok(records.into_iter().zip(matches).filter_map(|(record, is_match)| is_match.then_some(record)).collect())
+    }
+
+    fn may_have_all(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
+        for terms in groups.iter().filter(|terms| !terms.iter().any(|term| has_term(row, *term))) {
+            if !is_in_table(row) || self.table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The ascending positions of the units of a version that may have any of the terms; see [`CatalogEntry::begin_unit`].
+    ///
+    /// `None` if the caller has to look at all units: the version is small, unindexed or from an earlier release, or much of it matches.
+    pub fn units_with(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
+        if record.units < u64::from(TABLE_UNITS_MIN) {
+            return Ok(None);
+        }
+        let Some(mut positions) = self.table_positions(record, terms)? else { return Ok(None) };
+        positions.retain(|position| (*position as u64) < record.units);
+        // A repair leaves an incomplete table in place, and makes the version unindexed.
+        let row = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
+        Ok(row.is_some_and(|row| is_in_table(&row)).then_some(positions))
+    }
+
+    fn table_positions(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
+        let limit = record.units as usize / UNITS_PER_MATCH;
+        term_table::positions(&self.db, &self.logs.object_key(&record.object)?, terms, limit)
     }
 
     /// Whether a version was modified at or after a time.
@@ -408,6 +506,10 @@ fn split_terms(row: &[u8]) -> (&[[u8; TERM_BYTES]], Option<&RunId>) {
         Some((terms, id)) => (terms.as_chunks().0, Some(id)),
         None => (row.as_chunks().0, None),
     }
+}
+
+fn is_in_table(row: &[u8]) -> bool {
+    decode_terms(row).next() == Some(IN_TABLE)
 }
 
 fn has_term(row: &[u8], term: Term) -> bool {

@@ -19,6 +19,7 @@ pub(crate) mod rebuild;
 mod runs;
 mod scan;
 mod term;
+mod term_table;
 #[cfg(test)]
 pub(crate) mod tests;
 mod timeline;

@@ -2,6 +2,7 @@
 
 use super::entry::StoredEntry;
 use super::feed::{self, ChangeKind};
+use super::term_table;
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
 use crate::progress::ProgressLogger;
@@ -15,12 +16,18 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// Whether a live version's catalog entry is missing or incomplete.
 pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
-    Ok(StoredEntry::read(db, key)?.is_none_or(|entry| entry.has_lost_details()))
+    Ok(complete_entry(db, key)?.is_none())
+}
+
+fn complete_entry(db: &Db, key: &Key) -> Result<Option<StoredEntry>> {
+    let Some(entry) = StoredEntry::read(db, key)?.filter(|entry| !entry.has_lost_details()) else { return Ok(None) };
+    Ok((!entry.is_in_table() || term_table::is_complete(db, key)?).then_some(entry))
 }
 
 /// Writes the time index and the postings again. A version without an entry becomes unindexed.
 pub(crate) fn indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
+    term_table::put_postings(db)?;
     let mut batch = db.batch();
     let mut progress = ProgressLogger::new("registering objects in the catalog");
     for row in db.scan(Cf::Object, &[], None) {
@@ -29,7 +36,7 @@ pub(crate) fn indexes(db: &Db) -> Result<()> {
         let (key, Ok(record)) = (Key::bytes(&key), decode_row::<ObjectRecord>(Cf::Object, &value)) else { continue };
         batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
         if record.data_key.is_some() {
-            let entry = StoredEntry::read(db, &key)?.filter(|entry| !entry.has_lost_details());
+            let entry = complete_entry(db, &key)?;
             entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(&mut batch, &key);
         }
         progress.step();

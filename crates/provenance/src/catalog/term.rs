@@ -16,6 +16,8 @@ const FIRST_CALLER_KIND: u8 = 2;
 pub(super) const UNINDEXED: u64 = 0;
 /// The object has more terms than an entry holds.
 pub(super) const OVERFLOW: u64 = 1;
+/// The other terms of the version are in its object's term table.
+pub(super) const IN_TABLE: u64 = 2;
 
 /// A key of the index, or all keys that start with the same bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -28,6 +28,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
     /// The new contents of the posting runs that this batch shortens.
     pub(crate) rewritten_runs: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// All rows of the term tables that this batch changes, by their common prefix.
+    pub(crate) term_tables: BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>,
     /// Keys of the family `large` that are known to have no row.
     pub(crate) without_pieces: BTreeSet<Vec<u8>>,
 }
@@ -59,6 +61,7 @@ impl Db {
             last_change: None,
             deleted_entries: BTreeSet::new(),
             rewritten_runs: BTreeMap::new(),
+            term_tables: BTreeMap::new(),
             without_pieces: BTreeSet::new(),
         }
     }

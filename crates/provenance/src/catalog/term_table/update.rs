@@ -1,0 +1,243 @@
+//! Adds versions to a term table, removes them, and checks them.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cresset_protocol::codec;
+
+use super::rows::{
+    DIRECTORY, INVALID, PAGE, PAGE_PAIRS_MAX, Pair, SLOT_MAP, TABLE_ROW, UnitTerms, decode_page, encode_page,
+    kind_prefix, page_key, parse_page_key, segment_prefix, slot_map_key, table_prefix,
+};
+use super::slot_map::{SlotMap, first_free, used_slots};
+use crate::catalog::postings::posting;
+use crate::db::{Batch, Db, decode_row};
+use crate::error::Result;
+use crate::schema::{Cf, Key, range_end};
+
+/// A version gets new slots throughout once its stretches are shorter than this on average, because every lookup reads its map.
+const STRETCH_LENGTH_MIN: usize = 4;
+/// A new segment absorbs the one before it unless that has at least this many times its pages.
+const SEGMENT_RATIO: usize = 2;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// All rows of the table to which the version `object` belongs.
+struct Table<'k> {
+    object: &'k Key,
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+/// Adds a version, and the postings of the terms that the table did not have. The caller holds the commit lock.
+pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<()> {
+    let mut table = Table::take(batch, object)?;
+    let maps = table.slot_maps()?;
+    let stored = table.pairs()?;
+    let used = used_slots(&maps);
+    let new = fingerprints(&terms.pairs);
+    let free = first_free(&used, new.len());
+    let reused = maps.last().map(|base| reuse_slots(base, &fingerprints(&stored), &new, free));
+    let is_compact = |slots: &Vec<u32>| SlotMap::new(0, slots).stretches.len() * STRETCH_LENGTH_MIN <= slots.len();
+    let slots = reused.filter(is_compact).unwrap_or_else(|| (free..).take(new.len()).collect());
+
+    let placed = terms.pairs.iter().filter_map(|(term, position)| Some((*term, *slots.get(*position as usize)?)));
+    let added = Vec::from_iter(placed.filter(|(_, slot)| used.get(*slot as usize) != Some(&true)));
+    let mut unposted = Vec::from_iter(added.iter().map(|pair| pair.0));
+    retain_absent(&mut unposted, &stored);
+    unposted.into_iter().for_each(|term| batch.put(Cf::Index, posting(term, object.as_ref()), []));
+    table.add_segment(batch, added)?;
+    table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
+    table.finish(batch);
+    Ok(())
+}
+
+/// Removes a version, and the pairs that no other version uses. Adds their terms to `unused`, and then takes out of `unused` every
+/// term that the table still has.
+pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>) -> Result<()> {
+    let mut table = Table::take(batch, object)?;
+    if table.rows.is_empty() {
+        table.keep_in(batch);
+        return Ok(());
+    }
+    table.delete(batch, &slot_map_key(object));
+    let used = used_slots(&table.slot_maps()?);
+    for key in table.keys(kind_prefix(object, PAGE)) {
+        let pairs = decode_page(table.rows.get(&key).ok_or(INVALID)?)?;
+        let (kept, dropped): (Vec<Pair>, Vec<Pair>) =
+            pairs.into_iter().partition(|pair| used.get(pair.1 as usize) == Some(&true));
+        if !dropped.is_empty() {
+            // The key may hold a dropped term, too.
+            table.delete(batch, &key);
+            table.put_pages(batch, parse_page_key(&key).ok_or(INVALID)?.1, &kept)?;
+            unused.extend(dropped.iter().map(|pair| pair.0));
+        }
+    }
+    unused.sort_unstable();
+    retain_absent(unused, &table.pairs()?);
+    table.finish(batch);
+    Ok(())
+}
+
+/// Whether the table has all pairs of a version.
+pub(crate) fn is_complete(db: &Db, object: &Key) -> Result<bool> {
+    let table = Table::read(db, object)?;
+    let Some(map) = table.rows.get(&slot_map_key(object)) else { return Ok(false) };
+    let map: SlotMap = decode_row(Cf::Summary, map)?;
+    let mut counts = HashMap::<u32, usize>::new();
+    for (_, slot) in table.pairs()? {
+        *counts.entry(slot).or_default() += 1;
+    }
+    let found: usize = map.ranges().flatten().filter_map(|slot| counts.get(&slot)).sum();
+    Ok(found >= map.pairs && table.rows.contains_key(&kind_prefix(object, DIRECTORY)))
+}
+
+/// Writes the postings of all tables again. Not synced.
+pub(crate) fn put_postings(db: &Db) -> Result<()> {
+    let mut batch = db.batch();
+    for row in db.scan(Cf::Summary, &[TABLE_ROW], None) {
+        let (key, page) = row?;
+        let Some((uuid, _)) = parse_page_key(&key) else { continue };
+        decode_page(&page)?.into_iter().for_each(|(term, _)| batch.put(Cf::Index, posting(term, uuid), []));
+        if batch.bytes() >= BATCH_BYTES {
+            std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
+        }
+    }
+    batch.commit_unsynced()
+}
+
+/// A digest of the terms of each slot or position, from sorted pairs. Terms are keyed hashes, so nobody can choose a collision.
+fn fingerprints(pairs: &[Pair]) -> Vec<u64> {
+    const ODD_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+    let mut digests = vec![0_u64; pairs.iter().map(|pair| pair.1 as usize + 1).max().unwrap_or(0)];
+    for (term, slot) in pairs {
+        if let Some(digest) = digests.get_mut(*slot as usize) {
+            *digest = (*digest ^ term).wrapping_mul(ODD_MULTIPLIER).rotate_left(32).wrapping_mul(ODD_MULTIPLIER);
+        }
+    }
+    digests
+}
+
+/// Gives each new fingerprint a slot of `base` that has the same one, or else the next free slot.
+fn reuse_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Vec<u32> {
+    let fingerprint_of = |slot: u32| stored.get(slot as usize).copied().unwrap_or(0);
+    let old = Vec::from_iter(base.ranges().flatten().map(|slot| (fingerprint_of(slot), slot)));
+    // A repeated unit, such as a common tag, does not show where in `base` to continue.
+    let mut unique = HashMap::<u64, Option<usize>>::with_capacity(old.len());
+    for (position, (fingerprint, _)) in old.iter().enumerate() {
+        unique.entry(*fingerprint).and_modify(|known| *known = None).or_insert(Some(position));
+    }
+    let mut slots = Vec::with_capacity(new.len());
+    let mut next = 0;
+    for fingerprint in new {
+        let position = unique.get(fingerprint).copied().flatten().unwrap_or(next);
+        if let Some((_, slot)) = old.get(position).filter(|(known, _)| known == fingerprint) {
+            slots.push(*slot);
+            next = position + 1;
+        } else {
+            slots.push(free);
+            free += 1;
+        }
+    }
+    slots
+}
+
+/// Keeps one of each term that no pair has. Both lists are sorted.
+fn retain_absent(terms: &mut Vec<u64>, pairs: &[Pair]) {
+    terms.dedup();
+    terms.retain(|term| pairs.binary_search_by_key(term, |pair| pair.0).is_err());
+}
+
+impl<'k> Table<'k> {
+    fn read(db: &Db, object: &'k Key) -> Result<Self> {
+        let rows = db.scan(Cf::Summary, &table_prefix(object), None);
+        let rows = rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec())));
+        Ok(Self { object, rows: rows.collect::<Result<_>>()? })
+    }
+
+    /// The table with the changes that the batch has made so far.
+    fn take(batch: &mut Batch<'_>, object: &'k Key) -> Result<Self> {
+        match batch.term_tables.remove(&table_prefix(object)) {
+            Some(rows) => Ok(Self { object, rows }),
+            None => Self::read(batch.db(), object),
+        }
+    }
+
+    fn keep_in(self, batch: &mut Batch<'_>) {
+        batch.term_tables.insert(table_prefix(self.object), self.rows);
+    }
+
+    fn finish(mut self, batch: &mut Batch<'_>) {
+        let key = kind_prefix(self.object, DIRECTORY);
+        let segments = self.segments();
+        if segments.is_empty() {
+            self.delete(batch, &key);
+        } else {
+            self.put(batch, key, codec::encode(&segments));
+        }
+        self.keep_in(batch);
+    }
+
+    fn with_prefix(&self, prefix: Vec<u8>) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
+        let end = range_end(&prefix);
+        self.rows.range(prefix..end)
+    }
+
+    fn keys(&self, prefix: Vec<u8>) -> Vec<Vec<u8>> {
+        self.with_prefix(prefix).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Oldest version first.
+    fn slot_maps(&self) -> Result<Vec<SlotMap>> {
+        self.with_prefix(kind_prefix(self.object, SLOT_MAP)).map(|(_, row)| decode_row(Cf::Summary, row)).collect()
+    }
+
+    fn segments(&self) -> Vec<u64> {
+        let mut segments = Vec::from_iter(self.rows.keys().filter_map(|key| Some(parse_page_key(key)?.1)));
+        segments.dedup();
+        segments
+    }
+
+    /// All pairs, sorted.
+    fn pairs(&self) -> Result<Vec<Pair>> {
+        let mut pairs = Vec::new();
+        for (_, page) in self.with_prefix(kind_prefix(self.object, PAGE)) {
+            pairs.extend(decode_page(page)?);
+        }
+        // The stable sort only has to merge the segments.
+        pairs.sort();
+        Ok(pairs)
+    }
+
+    fn add_segment(&mut self, batch: &mut Batch<'_>, mut pairs: Vec<Pair>) -> Result<()> {
+        let segments = self.segments();
+        for segment in segments.iter().rev() {
+            let keys = self.keys(segment_prefix(self.object, *segment));
+            if keys.len() >= SEGMENT_RATIO * pairs.len().div_ceil(PAGE_PAIRS_MAX) {
+                break;
+            }
+            for key in keys {
+                pairs.extend(decode_page(self.rows.get(&key).ok_or(INVALID)?)?);
+                self.delete(batch, &key);
+            }
+        }
+        pairs.sort();
+        self.put_pages(batch, segments.last().map_or(0, |last| last + 1), &pairs)
+    }
+
+    fn put_pages(&mut self, batch: &mut Batch<'_>, segment: u64, pairs: &[Pair]) -> Result<()> {
+        for page in pairs.chunks(PAGE_PAIRS_MAX) {
+            let key = page_key(self.object, segment, *page.last().ok_or(INVALID)?);
+            self.put(batch, key, encode_page(page)?);
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, batch: &mut Batch<'_>, key: Vec<u8>, value: Vec<u8>) {
+        batch.put(Cf::Summary, &key, &value);
+        self.rows.insert(key, value);
+    }
+
+    fn delete(&mut self, batch: &mut Batch<'_>, key: &[u8]) {
+        if self.rows.remove(key).is_some() {
+            batch.delete(Cf::Summary, key);
+        }
+    }
+}
