@@ -1,5 +1,7 @@
 //! The indicators of an object in any format, read by the roles of its fields.
 
+mod listed;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -17,6 +19,8 @@ use crate::misp::server::{Fields, is_true};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::moment::{in_seconds, timestamp};
 use crate::observable::{Host, Observable, stated};
+
+pub use listed::plain_matches;
 
 /// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.
 pub const RULE_TYPES: [&str; 4] = ["yara", "sigma", "snort", "suricata"];

@@ -189,6 +189,19 @@ impl SearchCriteria {
         self.attribute.accept(event.fields(), object, attribute) && self.has_no_excluded_tag(attribute)
     }
 
+    /// Whether attributes are selected by nothing but `type`, `to_ids` and `deleted`, and are not sorted.
+    pub fn is_plain(&self) -> bool {
+        self.attribute.is_plain() && self.event.excluded_tags.is_none() && !self.metadata && self.order.is_none()
+    }
+
+    /// Whether an attribute matches a [plain](Self::is_plain) search.
+    pub(crate) fn accept_plain(&self, type_name: &str, to_ids: bool, is_deleted: bool) -> bool {
+        let filter = &self.attribute;
+        filter.deleted.accepts(is_deleted)
+            && filter.to_ids.is_none_or(|flag| flag.accepts(to_ids))
+            && accept(&filter.type_name, [type_name])
+    }
+
     /// Whether an element passes the `deleted` filter.
     pub fn accept_deleted(&self, element: &Fields) -> bool {
         self.attribute.deleted.accepts(is_true(element.get("deleted")))

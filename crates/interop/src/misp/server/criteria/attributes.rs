@@ -94,6 +94,16 @@ impl AttributeCriteria {
             || self.deleted == FlagFilter::On
     }
 
+    pub(super) fn is_plain(&self) -> bool {
+        let [first, second] = &self.parts;
+        let of_attribute = [&self.uuid, &self.value, first, second, &self.category, &self.relation, &self.comment];
+        let of_object = [&self.object_name, &self.template, &self.template_version];
+        let texts = [&self.tags, &self.blocked_tags, &self.anywhere];
+        let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
+        of_attribute.into_iter().chain(of_object).chain(texts).all(Option::is_none)
+            && spans.iter().all(TimeFilter::is_open)
+    }
+
     pub(super) fn accept(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> bool {
         let own = |key: &str| text(attribute, key);
         let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();

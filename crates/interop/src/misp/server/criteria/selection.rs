@@ -104,6 +104,17 @@ impl SearchCriteria {
         }
     }
 
+    /// Values or UUIDs, one of which every matching attribute, its object or its event has. `None` if the search names neither.
+    pub fn attribute_features(&self) -> Option<Vec<IndexFeature>> {
+        let [first, second] = &self.attribute.parts;
+        let named = |filter: &Option<FilterTerms>, features: fn(&str) -> Option<Vec<IndexFeature>>| {
+            let alternatives = filter.as_ref()?.required().next()?;
+            alternatives.iter().map(|term| features(term)).collect::<Option<Vec<_>>>().map(|each| each.concat())
+        };
+        let by_value = [&self.attribute.value, first, second].into_iter().find_map(|filter| named(filter, value));
+        by_value.or_else(|| named(&self.attribute.uuid, element))
+    }
+
     /// Whether a published event passes the `published`, `timestamp` and `publish_timestamp` filters.
     pub fn accept_published(&self, version: ObjectVersion, stored: UnixSeconds) -> bool {
         let event = &self.event;
