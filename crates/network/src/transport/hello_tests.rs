@@ -65,7 +65,7 @@ fn an_honest_hello_authenticates() {
     let (body, proof) = pair.dialer_frames();
     let peer = pair.listen(&body, &proof).unwrap();
     assert_eq!(peer.hub, pair.consortium.hubs[0].id);
-    assert_eq!((peer.version, peer.roster, peer.limited), (2, RosterRelation::Same, false));
+    assert_eq!((peer.version, peer.roster, peer.limited), (3, RosterRelation::Same, false));
 }
 
 #[test]

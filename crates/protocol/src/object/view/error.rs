@@ -62,6 +62,9 @@ pub enum ViewError {
     /// Too few or too many units were joined with a proof.
     #[error("number of units does not fit the proof")]
     UnitCount,
+    /// A compressed payload is wrongly padded, or does not expand to its stated length.
+    #[error("compressed view has an invalid length, block or padding")]
+    Compression,
 }
 
 /// Why a streamed payload cannot be read as a view.

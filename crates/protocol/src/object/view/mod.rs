@@ -3,6 +3,7 @@
 //! A full copy ships the seed and all units in document order; the recipient rebuilds the whole tree. A redacted copy
 //! ships disclosed units with their salts or the seeds of those, and hashes of the largest subtrees that hold nothing disclosed.
 
+pub mod compressed;
 mod error;
 mod items;
 pub mod parts;
