@@ -28,10 +28,10 @@ pub(crate) enum CeremonyCommand {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("terms").required(true).args(["plan", "name"])))]
 pub(crate) struct FoundArguments {
-    /// Plan file with name, officers, quorum and days.
+    /// Plan file with name, officers, quorum, days and wire version.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["quorum", "days"])]
     pub(super) plan: Option<PathBuf>,
-    /// Name of the consortium, if there is no plan file.
+    /// Name of the consortium, if there is no plan file. It then starts at the newest wire version.
     #[arg(long)]
     pub(super) name: Option<String>,
     /// Configuration of the root's key store.

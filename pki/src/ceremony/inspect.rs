@@ -25,6 +25,7 @@ pub(crate) fn plan(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("  officers  {}", plan.officers.join(", ")),
         format!("  quorum    {} of {}", plan.quorum, plan.officers.len()),
         format!("  validity  {} days", plan.days),
+        format!("  wire      version {}", plan.wire_version),
         format!("  desk      {}", plan.renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
     ];
     Ok(Some(("ceremony-plan", lines)))

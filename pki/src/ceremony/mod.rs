@@ -17,6 +17,7 @@ mod words;
 
 use std::path::Path;
 
+use cresset_protocol::membership::roster::WIRE_VERSIONS;
 use cresset_protocol::membership::spoken::spoken_groups;
 use serde_json::json;
 
@@ -86,6 +87,7 @@ fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ceremony
                 quorum: arguments.quorum,
                 days: arguments.days,
                 desk: None,
+                wire_version: Some(WIRE_VERSIONS.max),
             };
             CeremonyPlan::new(&terms)?
         }

@@ -3,6 +3,7 @@
 use cresset_protocol::domain;
 use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_LIFETIME_SECONDS_MAX};
 use cresset_protocol::membership::extensions::CertificateRenewal;
+use cresset_protocol::membership::roster::WIRE_VERSIONS;
 use cresset_protocol::membership::syntax::{is_name, is_role};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,8 @@ pub(super) struct CeremonyPlanFile {
     pub(super) days: u64,
     /// The address of the issuing service, or `manual`.
     pub(super) desk: Option<String>,
+    /// The wire version that every hub must speak. Without it 1, so that the transcripts of earlier releases still verify.
+    pub(super) wire_version: Option<u16>,
 }
 
 /// A validated plan with its original text.
@@ -40,6 +43,7 @@ pub(super) struct CeremonyPlan {
     pub(super) quorum: u32,
     pub(super) days: u64,
     pub(super) renewal: Option<CertificateRenewal>,
+    pub(super) wire_version: u16,
 }
 
 impl CeremonyPlan {
@@ -72,7 +76,11 @@ impl CeremonyPlan {
         let Ok(renewal) = terms.desk.as_deref().map(str::parse::<CertificateRenewal>).transpose() else {
             return wrong("desk (HOST:PORT or `manual`)", terms.desk.as_deref().unwrap_or_default());
         };
-        Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days, renewal })
+        let wire_version = terms.wire_version.unwrap_or(1);
+        if !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&wire_version) {
+            return wrong("wire version (this program does not support it)", &wire_version.to_string());
+        }
+        Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days, renewal, wire_version })
     }
 
     /// The plan with a `desk` line added. Fails if it already names another.
@@ -117,7 +125,9 @@ mod tests {
         let plan =
             CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-2\", \"officer-1\", \"officer-3\"]").unwrap();
         assert_eq!((plan.quorum, plan.days, plan.officers[0].as_str()), (2, 365, "officer-1"));
+        assert_eq!(plan.wire_version, 1);
         for (text, reason) in [
+            ("name = \"Test\"\nofficers = [\"a\"]\nwire_version = 99", "wire version"),
             ("name = \"Test\"\nofficers = []", "number of officers"),
             ("name = \" Test\"\nofficers = [\"a\"]", "name"),
             ("name = \"Test\"\nofficers = [\"a\", \"a\"]", "duplicate"),

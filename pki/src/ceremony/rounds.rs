@@ -20,9 +20,6 @@ use crate::certificate::{check_issued, parse, public_key};
 use crate::clock::DAY;
 use crate::error::CeremonyError;
 
-/// Protocol versions that a new consortium accepts.
-const PROTOCOL: VersionRange = VersionRange { min: 1, max: 1 };
-
 /// Every officer and the issuing CA have made their keys.
 pub(super) struct CeremonyKeys {
     pub(super) plan: CeremonyPlan,
@@ -85,7 +82,7 @@ impl CeremonyKeys {
             hubs: Vec::new(),
             groups: Vec::new(),
             policy: None,
-            versions: PROTOCOL,
+            versions: VersionRange { min: self.plan.wire_version, max: self.plan.wire_version },
             exceptions: Vec::new(),
             associates: Vec::new(),
         }

@@ -32,6 +32,7 @@ pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
         format!("  issued         {}", clock::words(body.issued)),
         format!("  expires        {}", clock::words(body.expires)),
         format!("  desk           {}", renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
+        format!("  wire version   {}", body.versions.min),
         format!("  quorum         {} of {} officers", body.quorum, body.officers.len()),
     ];
     lines.extend(body.officers.iter().map(|officer| format!("    {}", seat(officer))));
