@@ -20,6 +20,7 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::redact::with_explicit_salts;
 use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
@@ -78,10 +79,19 @@ impl ViewSource<'_> {
         }
     }
 
-    fn cut(&self, keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool) -> Result<OutgoingView<'_>, PublishError> {
-        let sent = match self {
-            Self::Tree(tree) => OutgoingView::View(tree.view_attributes(keep)?),
-            Self::Foreign(foreign) => OutgoingView::Bytes(foreign.cut(keep)?),
+    /// A version keeps its seed tree, also if it was imported or the wire version was lowered. It then gets explicit salts.
+    fn cut(
+        &self,
+        snapshot: &MembershipSnapshot,
+        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
+    ) -> Result<OutgoingView<'_>, PublishError> {
+        let sent = match (self, snapshot.roster.body().allows_compact_views()) {
+            (Self::Tree(tree), true) => OutgoingView::View(tree.view_attributes(keep)?),
+            (Self::Tree(tree), false) => OutgoingView::View(tree.view_without_seed_tree(keep)?),
+            (Self::Foreign(foreign), true) => OutgoingView::Bytes(foreign.cut(keep)?),
+            (Self::Foreign(foreign), false) => {
+                OutgoingView::Bytes(with_explicit_salts(foreign.cut(keep)?, foreign.view.share())?)
+            }
         };
         sent.within_limit()
     }
@@ -134,7 +144,7 @@ fn content_of<'p>(
         let seed = match planned.seed.clone() {
             Some(seed) => seed,
             None if has_versions => seed_of(service, object)?,
-            None => AttributeSeed::new(random_bytes()?),
+            None => fresh_seed(service)?,
         };
         let tree = AttributeTree::build(object, seed)?;
         (tree.object_root(), ViewSource::Tree(Box::new(tree)))
@@ -181,7 +191,7 @@ fn leaves_of(
     let schema = service.catalog.formats.schema(&object.media_type);
     let parents = parents_of_views(service, planned)?;
     let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
-        let payload = whole.cut(&view.payload_filter_in(schema, object))?;
+        let payload = whole.cut(snapshot, &view.payload_filter_in(schema, object))?;
         let share = whole.share(object, view.marking.clone());
         let share = match planned.history.as_deref() {
             Some((history, _)) => history.encode_share(share),
@@ -368,7 +378,14 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
             Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
         }
     }
-    Ok(AttributeSeed::new(random_bytes()?))
+    fresh_seed(service)
+}
+
+/// The seed of a new version, for the best scheme that every hub reads.
+fn fresh_seed(service: &Publisher) -> Result<AttributeSeed, PublishError> {
+    let bytes = random_bytes()?;
+    let allows_tree = service.membership.snapshot().roster.body().allows_compact_views();
+    Ok(if allows_tree { AttributeSeed::tree(bytes) } else { AttributeSeed::new(bytes) })
 }
 
 /// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.

@@ -38,11 +38,15 @@ pub fn redact_attributes(
 ///
 /// # Errors
 /// The payload is not a view, or is that of a seed tree and does not verify against the share.
-pub fn with_explicit_salts<'p>(payload: &'p [u8], share: &PublishShare) -> Result<Cow<'p, [u8]>, ViewError> {
-    if in_memory(split(payload, |_| Ok(())))?.has_seed_tree() {
-        return rewrite(payload, share, false, &|_, _| true).map(Cow::Owned);
+pub fn with_explicit_salts<'p>(
+    payload: impl Into<Cow<'p, [u8]>>,
+    share: &PublishShare,
+) -> Result<Cow<'p, [u8]>, ViewError> {
+    let payload: Cow<'p, [u8]> = payload.into();
+    if in_memory(split(&payload[..], |_| Ok(())))?.has_seed_tree() {
+        return rewrite(&payload, share, false, &|_, _| true).map(Cow::Owned);
     }
-    Ok(Cow::Borrowed(payload))
+    Ok(payload)
 }
 
 fn rewrite(

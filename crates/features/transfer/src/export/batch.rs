@@ -12,6 +12,7 @@ use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::redact::with_explicit_salts;
 use cresset_provenance::StoreError;
 
 use super::entry::{ExportEntry, SentWithdrawal};
@@ -38,6 +39,8 @@ pub(super) struct ExportCollector<'a, 'l> {
     pub(super) checkpoints: &'a mut CoveringCheckpoints<'l>,
     /// Whether only withdrawals are sent.
     pub(super) is_paused: bool,
+    /// Whether the receiver reads the views of a seed tree, so that they need no explicit salts.
+    pub(super) allows_seed_trees: bool,
     pub(super) now: UnixSeconds,
     pub(super) started: Instant,
     pub(super) gathered: CollectedFile,
@@ -230,7 +233,7 @@ impl ExportCollector<'_, '_> {
     }
 
     fn add(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
-        let VerifiableView { share, payload, publication, .. } = match self.reader.open(offer)? {
+        let VerifiableView { share, mut payload, publication, .. } = match self.reader.open(offer)? {
             OpenOfferOutcome::View(view) => *view,
             OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
             OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
@@ -241,6 +244,15 @@ impl ExportCollector<'_, '_> {
             if origin.is_none() {
                 return Ok(AddObjectOutcome::NotYet);
             }
+        }
+        if !self.allows_seed_trees {
+            payload = match with_explicit_salts(payload, &share) {
+                Ok(explicit) => explicit.into_owned(),
+                Err(error) => {
+                    self.gathered.refused = Some(format!("object {}: {error}", share.uuid.hyphenated()));
+                    return Ok(AddObjectOutcome::NotYet);
+                }
+            };
         }
         let bytes = payload.len() + origin.as_ref().map_or(0, |it| it.opening.share.len()) + OBJECT_OVERHEAD_BYTES;
         match self.gathered.draft.add_object(share, payload, origin) {

@@ -2,11 +2,13 @@
 
 use std::fs::File;
 use std::io::Read;
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use cresset_federation::ReceiverKey;
 use cresset_federation::limits::KEY_FILE_BYTES_MAX;
 use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::membership::roster::COMPACT_VIEWS_WIRE_VERSION;
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -24,6 +26,8 @@ pub struct ExportConfig {
     pub directory: PathBuf,
     /// For a bridge: the partner's name in the roster. By default it is `name`.
     pub partner: Option<String>,
+    /// The highest wire version that the receiver's program speaks. Without it, the files suit every release.
+    pub wire_version: Option<NonZeroU16>,
 }
 
 /// An invalid `[[transfer_out]]` section.
@@ -47,6 +51,11 @@ impl ExportConfig {
     /// The files and directories that the section names.
     pub fn paths(&mut self) -> Vec<&mut PathBuf> {
         vec![&mut self.key_file, &mut self.directory]
+    }
+
+    /// Whether the receiver reads the views of a seed tree. Nothing flows back, so only the operators can know.
+    pub(super) fn allows_seed_trees(&self) -> bool {
+        self.wire_version.is_some_and(|version| version.get() >= COMPACT_VIEWS_WIRE_VERSION)
     }
 
     /// Validates the settings, including conflicts with `earlier` sections, and returns the receiver's key.

@@ -214,6 +214,7 @@ impl ExportJob {
             ledger,
             checkpoints: &mut checkpoints,
             is_paused: terms.paused.is_some(),
+            allows_seed_trees: self.config.allows_seed_trees(),
             now,
             started: Instant::now(),
             gathered,

@@ -107,8 +107,14 @@ impl Sender {
         let stop = CancellationToken::new();
         let key_file = folder.path().join("inside.key");
         let directory = folder.path().to_owned();
-        let config =
-            ExportConfig { name: "inside".into(), account: "a client".into(), key_file, directory, partner: None };
+        let config = ExportConfig {
+            name: "inside".into(),
+            account: "a client".into(),
+            key_file,
+            directory,
+            partner: None,
+            wire_version: None,
+        };
         let transfers = Arc::new(TransferService::new(&hub.context, &hub.hub.services, &[config], &[]));
         let task = tokio::spawn(transfers.clone().run(stop.clone()));
         Self { running: stop.drop_guard(), task, transfers, hub, folder }

@@ -149,7 +149,14 @@ impl SimulatedReceiver {
     fn config(&self) -> ExportConfig {
         let key_file = self.folder.path().join("far.key");
         let directory = self.folder.path().join("spool");
-        ExportConfig { name: "north".into(), account: "a client".into(), key_file, directory, partner: None }
+        ExportConfig {
+            name: "north".into(),
+            account: "a client".into(),
+            key_file,
+            directory,
+            partner: None,
+            wire_version: None,
+        }
     }
 
     fn job(&self, context: &GatewayContext, log: &Arc<LocalLog>) -> ExportJob {
