@@ -59,22 +59,30 @@ pub struct Indicator {
 
 /// The indicators of a view, in the order of its units. Deleted ones and those shown only in a generalised form are skipped.
 pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl Iterator<Item = Indicator> + 'v {
+    located_indicators(schema, view).map(|(_, _, indicator)| indicator)
+}
+
+/// [`indicators`], each after the index of its unit and that of the enclosing unit whose times it inherits.
+pub fn located_indicators<'v>(
+    schema: &'v dyn Schema,
+    view: &'v VerifiedView,
+) -> impl Iterator<Item = (usize, Option<usize>, Indicator)> + 'v {
     let media_type = view.share().media_type.as_str();
     let is_misp = media_type == MISP_MEDIA_TYPE;
     let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
     // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
-    let mut enclosing = HashMap::<PathStep, IndicatorTimes>::new();
-    view.units().iter().filter_map(move |unit| {
+    let mut enclosing = HashMap::<PathStep, (usize, IndicatorTimes)>::new();
+    view.units().iter().enumerate().filter_map(move |(number, unit)| {
         let indicator = of_unit(schema, view, &unit);
         let place = place_of(&unit).filter(|_| is_misp || is_intelmq);
-        let Some(place) = place else { return indicator };
+        let Some(place) = place else { return Some((number, None, indicator?)) };
         let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
         if is_enclosing {
-            enclosing.insert(place.clone(), IndicatorTimes::of(&unit));
-            return indicator;
+            enclosing.insert(place.clone(), (number, IndicatorTimes::of(&unit)));
+            return Some((number, None, indicator?));
         }
-        let around = enclosing.get(place).copied().unwrap_or_default();
-        indicator.map(|indicator| around.complete(indicator))
+        let (parent, times) = enclosing.get(place).copied().unzip();
+        Some((number, parent, times.unwrap_or_default().complete(indicator?)))
     })
 }
 

@@ -55,6 +55,16 @@ impl Sectors {
         Self(WORDS.iter().enumerate().map(|(bit, (sector, _))| u32::from(is_wanted(sector)) << bit).sum())
     }
 
+    /// The set as a number, for storage. Bits follow the list of sectors, which therefore only grows at its end.
+    pub fn to_bits(self) -> u32 {
+        self.0
+    }
+
+    /// Reverses [`Self::to_bits`].
+    pub fn from_bits(bits: u32) -> Self {
+        Self(bits)
+    }
+
     /// The sectors in either set.
     #[must_use]
     pub fn union(self, other: Self) -> Self {

@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::catalog::entry::{self, StoredEntry};
-use crate::catalog::{ChangeKind, VersionDetails, feed};
+use crate::catalog::{ChangeKind, VersionDetails, extracts, feed};
 use crate::db::{Batch, StoredBytes, decode_row};
 use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
@@ -127,6 +127,7 @@ impl Objects {
             _ => standing,
         };
         let before = ChangeKind::of(&record);
+        extracts::delete(batch, &record);
         entry::delete(batch, &key)?;
         batch.let_go(Cf::Payload, &key)?;
         VersionDetails::take(&mut record);
@@ -240,6 +241,7 @@ fn put_changed(batch: &mut Batch<'_>, key: &Key, before: Option<ChangeKind>, rec
 }
 
 pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
+    extracts::delete(batch, record);
     batch.delete(Cf::Object, key);
     batch.delete(Cf::ObjectByTime, time_key(key, record));
     entry::delete(batch, key)

@@ -72,6 +72,8 @@ column_families! {
     Index = "index";
     /// Number of the row's last change -> kind, time and object key of each change.
     Change = "change";
+    /// (kind, time stored, data key id) -> extract of a version, encrypted at rest.
+    Extract = "extract";
     /// (0, event, reporter, time, uuid) -> sighting; (1, uuid) -> the sighting's key; (2, event, uuid) -> marker until it is
     /// shared.
     Sighting = "sighting";
@@ -132,6 +134,7 @@ impl Cf {
                 | Self::Summary
                 | Self::Index
                 | Self::Change
+                | Self::Extract
                 | Self::Envelope
                 | Self::Payload
                 | Self::Large
@@ -141,7 +144,7 @@ impl Cf {
 
     /// Families that queries read at random. Their index and filter blocks stay in memory: each is larger than a shard of the cache.
     pub(crate) const fn is_queried(self) -> bool {
-        matches!(self, Self::Object | Self::Payload | Self::Summary | Self::Index)
+        matches!(self, Self::Object | Self::Payload | Self::Summary | Self::Index | Self::Extract)
     }
 
     /// Families that are looked up by the first bytes of their keys. Filters over those let a scan skip most files.
@@ -190,6 +193,7 @@ impl Cf {
                 | Self::Piece
                 | Self::Document
                 | Self::Summary
+                | Self::Extract
                 | Self::Index
         )
     }

@@ -3,7 +3,7 @@
 //! Each row holds consecutive entries, keyed by the number of the last one.
 
 use aws_lc_rs::{constant_time, hmac};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use data_encoding::HEXLOWER;
 
 use crate::catalog::Catalog;
@@ -28,6 +28,11 @@ pub struct Cursor(u64);
 impl Cursor {
     /// Before the first change.
     pub const START: Self = Self(0);
+
+    /// The number of changes between an earlier position and this one.
+    pub fn changes_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
+    }
 }
 
 /// What happened to a version.
@@ -141,6 +146,14 @@ impl Catalog {
     /// Up to `limit` changes after a position, oldest first.
     pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
         self.page(entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
+    }
+
+    /// The object and kind of every change after a position. It reads no records.
+    pub fn changed_objects(&self, after: Cursor) -> impl Iterator<Item = Result<(ObjectUuid, ChangeKind)>> {
+        entries_from(&self.db, after.0.saturating_add(1)).map(|entry| {
+            let entry = entry?;
+            Ok((ObjectUuid(*entry.object_key().first_chunk().ok_or(INVALID)?), entry.kind()?))
+        })
     }
 
     /// The withdrawals and erasures among the next `limit` changes. The records of the others are not read.

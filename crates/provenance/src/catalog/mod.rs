@@ -13,6 +13,7 @@ use crate::logs::Logs;
 
 mod current;
 pub(crate) mod entry;
+pub(crate) mod extracts;
 pub(crate) mod feed;
 mod postings;
 pub(crate) mod rebuild;
@@ -26,6 +27,7 @@ mod timeline;
 
 pub use current::CurrentVersion;
 pub use entry::{CatalogEntry, VersionDetails};
+pub use extracts::{EXTRACT_CURSORS, ExtractBytes, ExtractId};
 pub use feed::{Change, ChangeKind, Cursor, Page};
 pub use scan::{CatalogQuery, CatalogScan};
 pub use term::{TERM_HASH_BYTES, Term, TermHasher};

@@ -21,6 +21,8 @@ pub(super) const KEY_BYTES: usize = 32;
 pub(super) const TAG_BYTES: usize = 16;
 pub(super) const SLOT_BYTES: usize = NONCE_LEN + KEY_BYTES + TAG_BYTES;
 const SEGMENT_DIGITS: usize = 8;
+/// Reading past this many slots costs less than opening their file again.
+const RUN_GAP_MAX: u64 = 64;
 /// Fills the slot of a destroyed key. Slots never used hold zeroes.
 pub(super) const ERASED: u8 = 0xff;
 
@@ -51,6 +53,25 @@ pub(crate) fn read_slot(dir: &Path, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
         Err(error) => Err(StoreError::io(&path)(error)),
         Ok(()) => holding_a_key(dir, slot),
     }
+}
+
+/// Reads several slots, with one read for each run of ascending ids in a segment. `None` for one that cannot be read.
+pub(super) fn read_slots(dir: &Path, ids: &[DataKeyId]) -> Vec<Option<[u8; SLOT_BYTES]>> {
+    let mut slots = Vec::with_capacity(ids.len());
+    let follows = |a: &DataKeyId, b: &DataKeyId| {
+        a.0 / SLOTS_PER_SEGMENT == b.0 / SLOTS_PER_SEGMENT && b.0.checked_sub(a.0).is_some_and(|gap| gap <= RUN_GAP_MAX)
+    };
+    for run in ids.chunk_by(follows) {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
+        let mut span = vec![[0; SLOT_BYTES]; (last.0 - first.0) as usize + 1];
+        let file = File::open(path(dir, first.0 / SLOTS_PER_SEGMENT));
+        match file.and_then(|file| file.read_exact_at(span.as_flattened_mut(), slot_offset(first.0))) {
+            Ok(()) => slots.extend(run.iter().map(|id| span.get((id.0 - first.0) as usize).copied())),
+            // A truncated segment still has its first slots.
+            Err(_) => slots.extend(run.iter().map(|id| read_slot(dir, *id).ok())),
+        }
+    }
+    slots
 }
 
 pub(super) fn holding_a_key(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; SLOT_BYTES]> {

@@ -87,6 +87,10 @@ impl Store {
             holes.push(UnreadableRange::anywhere_in(Cf::Opening));
             holes.push(UnreadableRange::anywhere_in(Cf::Change));
         }
+        if !holes.is_empty() || !found.findings.is_empty() {
+            // Extracts may be lost, or may have lost the record through which an erasure finds them.
+            store.db.write(crate::catalog::extracts::clear)?;
+        }
         lost.extend(store.apply(plan, &found.findings, &holes)?);
         let mut left = store.fsck(plan)?;
         let mut before = found.findings.clone();

@@ -1,0 +1,202 @@
+//! Extracts: what the hub derives from a version so that it need not open the version again.
+//!
+//! The store does not parse them. Each is encrypted under the data key of its version and deleted with it. Rows are sorted by
+//! time and data key, so that both the extracts of a period and their keys are read sequentially.
+
+use cresset_protocol::ids::UnixSeconds;
+use minicbor::{Decode, Encode};
+use zeroize::Zeroizing;
+
+use crate::catalog::Catalog;
+use crate::db::{Batch, decode_row};
+use crate::erasure::{DataKeyId, EncryptionContext};
+use crate::error::Result;
+use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
+use crate::schema::{Cf, Key};
+
+/// Prefix of the cursors that record how far extracts are written. A repair deletes them with the extracts.
+pub const EXTRACT_CURSORS: &str = "extracts/";
+/// Erasure deletes the row of each kind below this number.
+const KINDS: u8 = 4;
+const PAGE_ROWS: usize = 1_024;
+const PAGE_BYTES: usize = 1 << 20;
+
+/// A decrypted extract.
+pub type ExtractBytes = Zeroizing<Vec<u8>>;
+
+/// Identifies one kind of extract of one stored version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ExtractId {
+    #[n(0)]
+    kind: u8,
+    #[n(1)]
+    stored: UnixSeconds,
+    #[n(2)]
+    data_key: DataKeyId,
+}
+
+impl ExtractId {
+    /// `None` if the version is erased, or the kind is unknown.
+    pub fn of(kind: u8, record: &ObjectRecord) -> Option<Self> {
+        (kind < KINDS).then_some(Self { kind, stored: record.stored, data_key: record.data_key? })
+    }
+
+    /// When its version was stored.
+    pub fn stored(&self) -> UnixSeconds {
+        self.stored
+    }
+
+    fn key(&self) -> Key {
+        Key::bytes(&[self.kind]).then_number(self.stored.0).then_number(self.data_key.0)
+    }
+
+    fn from_key(key: &[u8]) -> Option<Self> {
+        let (kind, rest) = key.split_first()?;
+        let stored = UnixSeconds(u64::from_be_bytes(*rest.first_chunk()?));
+        Some(Self { kind: *kind, stored, data_key: DataKeyId(u64::from_be_bytes(*rest.last_chunk()?)) })
+    }
+
+    fn context(&self) -> EncryptionContext {
+        EncryptionContext::new(&[b"extract", &[self.kind], &self.stored.0.to_be_bytes()])
+    }
+}
+
+/// Deletes the extracts of a version.
+pub(crate) fn delete(batch: &mut Batch<'_>, record: &ObjectRecord) {
+    for id in (0..KINDS).filter_map(|kind| ExtractId::of(kind, record)) {
+        batch.delete(Cf::Extract, id.key());
+    }
+}
+
+/// Deletes all extracts, so that the hub writes them again.
+pub(crate) fn clear(batch: &mut Batch<'_>) {
+    batch.delete_from(Cf::Extract, &[], &[]);
+    batch.delete_from(Cf::Cursor, EXTRACT_CURSORS.as_bytes(), EXTRACT_CURSORS.as_bytes());
+}
+
+impl Catalog {
+    /// Reads extracts in one batch. `None` for one that is missing, erased or damaged.
+    pub fn extracts(&self, ids: &[ExtractId]) -> Result<Vec<Option<ExtractBytes>>> {
+        let rows = self.db.get_many(Cf::Extract, &Vec::from_iter(ids.iter().map(ExtractId::key)))?;
+        let found = Vec::from_iter(ids.iter().zip(&rows).filter_map(|(id, row)| Some((*id, row.as_deref()?))));
+        let mut opened = self.open_extracts(&found)?.into_iter();
+        Ok(rows.iter().map(|row| row.as_ref().and_then(|_| opened.next()?)).collect())
+    }
+
+    /// Those of `ids` that have a row.
+    pub fn existing_extracts(&self, ids: &[ExtractId]) -> Result<Vec<ExtractId>> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let exists = self.db.contains_many(Cf::Extract, &Vec::from_iter(ids.iter().map(ExtractId::key)))?;
+        Ok(ids.iter().zip(exists).filter_map(|(id, exists)| exists.then_some(*id)).collect())
+    }
+
+    /// Passes the readable extracts of the versions stored since a time to `visit`, oldest first, until it returns `false`.
+    pub fn scan_extracts(
+        &self,
+        kind: u8,
+        since: UnixSeconds,
+        mut visit: impl FnMut(ExtractId, &[u8]) -> Result<bool>,
+    ) -> Result<()> {
+        let start = Key::bytes(&[kind]).then_number(since.0);
+        let mut rows = self.db.scan(Cf::Extract, &[kind], Some(start.as_ref())).peekable();
+        while rows.peek().is_some() {
+            let mut page = Vec::new();
+            let mut bytes = 0;
+            while let Some(row) = rows.next_if(|_| page.len() < PAGE_ROWS && bytes < PAGE_BYTES) {
+                let (key, sealed) = row?;
+                bytes += sealed.len();
+                page.extend(ExtractId::from_key(&key).map(|id| (id, sealed)));
+            }
+            for ((id, _), plain) in page.iter().zip(self.open_extracts(&page)?) {
+                if let Some(plain) = plain
+                    && !visit(*id, &plain)?
+                {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores and deletes extracts in one batch, not synced. Skips a version that was erased or replaced since it was read.
+    pub fn replace_extracts(&self, new: &[(ObjectRef, ExtractId, ExtractBytes)], obsolete: &[ExtractId]) -> Result<()> {
+        if new.is_empty() && obsolete.is_empty() {
+            return Ok(());
+        }
+        let data_keys = self.keys.data_keys()?;
+        let keys = data_keys.stored_many(&Vec::from_iter(new.iter().map(|(_, id, _)| id.data_key)))?;
+        let mut sealed = Vec::with_capacity(new.len());
+        let mut objects = Vec::with_capacity(new.len());
+        for ((object, id, plain), key) in new.iter().zip(keys) {
+            let Some(key) = key else { continue };
+            sealed.push((*id, data_keys.seal_attached(&key, &id.context(), plain)?));
+            objects.push(self.logs.object_key(object)?);
+        }
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        obsolete.iter().for_each(|id| batch.delete(Cf::Extract, id.key()));
+        for ((id, sealed), row) in sealed.into_iter().zip(self.db.get_many(Cf::Object, &objects)?) {
+            let record = row.map(|row| decode_row::<ObjectRecord>(Cf::Object, &row)).transpose()?;
+            if record.and_then(|record| ExtractId::of(id.kind, &record)) == Some(id) {
+                batch.put(Cf::Extract, id.key(), sealed);
+            }
+        }
+        batch.commit_unsynced()
+    }
+
+    /// Whether the content of a version is known to be lost. Its extracts may still be readable.
+    pub fn is_unreadable(&self, object: &ObjectRef) -> bool {
+        self.keys.unreadable_items().contains(&EncryptedItem::Object(*object))
+    }
+
+    /// All versions for which [`Self::is_unreadable`] holds.
+    pub fn unreadable_versions(&self) -> Vec<ObjectRef> {
+        let object = |item: &EncryptedItem| if let EncryptedItem::Object(object) = item { Some(*object) } else { None };
+        self.keys.unreadable_items().iter().filter_map(object).collect()
+    }
+
+    fn open_extracts(&self, rows: &[(ExtractId, impl AsRef<[u8]>)]) -> Result<Vec<Option<ExtractBytes>>> {
+        let data_keys = self.keys.data_keys()?;
+        let keys = data_keys.stored_many(&Vec::from_iter(rows.iter().map(|(id, _)| id.data_key)))?;
+        let rows = rows.iter().zip(keys);
+        Ok(rows
+            .map(|((id, sealed), key)| data_keys.open_attached(&key?, &id.context(), sealed.as_ref()).ok())
+            .collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::tests::{open, reception, record, uuid};
+
+    #[test]
+    fn extracts_are_encrypted_and_go_with_their_version() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        store.receive((1..=4).map(|n| reception(record(n, 1), None)).collect()).unwrap();
+        let records = store.catalog.records_from(&uuid(0), 4).unwrap();
+        let ids = Vec::from_iter(records.iter().map(|record| ExtractId::of(1, record).unwrap()));
+        let new = records.iter().zip(&ids).map(|(record, id)| (record.object, *id, Zeroizing::new(b"canary".to_vec())));
+        store.objects.erase_object(&records[3].object).unwrap();
+        store.catalog.replace_extracts(&Vec::from_iter(new), &[]).unwrap();
+        let sealed = store.db.get(Cf::Extract, ids[1].key()).unwrap().unwrap();
+        assert!(!sealed.windows(6).any(|bytes| bytes == b"canary"));
+        store.objects.erase_object(&records[1].object).unwrap();
+        assert_eq!(store.catalog.existing_extracts(&ids).unwrap(), [ids[0], ids[2]]);
+
+        // A row that comes back from a backup has no key.
+        store.db.write(|batch| batch.put(Cf::Extract, ids[1].key(), sealed)).unwrap();
+        let read = store.catalog.extracts(&ids).unwrap();
+        assert_eq!(Vec::from_iter(read.iter().map(Option::is_some)), [true, false, true, false]);
+        let mut scanned = Vec::new();
+        let visit = |id: ExtractId, plain: &[u8]| {
+            scanned.push((id, plain.to_vec()));
+            Ok(true)
+        };
+        store.catalog.scan_extracts(1, UnixSeconds(2), visit).unwrap();
+        assert_eq!(scanned, [(ids[2], b"canary".to_vec())]);
+    }
+}
