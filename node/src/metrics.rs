@@ -130,6 +130,7 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     );
     gauge("withdrawals_overdue", "Own withdrawals that a recipient has not honoured in time", withdrawals.overdue);
     gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
+    gauge("extract_lag_changes", "Changes of objects whose extracts are not stored yet", figures.extract_lag);
     gauge("unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
     gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
     gauge(
@@ -254,6 +255,7 @@ mod tests {
             disk_trouble: Some("full"),
             gaps: 6,
             attachments: cresset_attachments::AttachmentMetrics { missing: 1, served_bytes: 52, ..Default::default() },
+            extract_lag: 0,
             unreadable: cresset_provenance::unreadable::UnreadableCounts { objects: 7, documents: 0 },
             certificate_expires: 1_800_000_000,
             barred: ["lu.hub.example".to_owned()].into(),

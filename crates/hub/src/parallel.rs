@@ -11,6 +11,7 @@ use rayon::{ThreadPool, ThreadPoolBuilder};
 /// Publishing and ingest have separate pools, so that incoming objects do not queue behind a large publish.
 pub(crate) static PUBLISH: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("publish")));
 pub(crate) static INGEST: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("ingest")));
+pub(crate) static EXTRACT: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("extract")));
 
 /// Fewer items are done in the caller's thread, so that a single object never waits for the pool.
 const ITEMS_MIN: usize = 16;
@@ -38,6 +39,14 @@ pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
 pub(crate) struct LazyThreadPool(LazyLock<Option<ThreadPool>>);
 
 impl LazyThreadPool {
+    /// Runs work on one of the pool's threads, and waits for it.
+    pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        match self.0.as_ref() {
+            Some(pool) => pool.install(work),
+            None => work(),
+        }
+    }
+
     /// Applies a function to every item. The results are in the order of the items.
     pub(crate) fn map<T: Send, U: Send>(&self, items: Vec<T>, function: impl Fn(T) -> U + Send + Sync) -> Vec<U> {
         match (items.len() >= ITEMS_MIN && !IS_URGENT.get()).then(|| self.0.as_ref()).flatten() {

@@ -238,6 +238,9 @@ async fn live(
     }
     let evicting = features.context.access.clone().evict_removed();
     servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
+    let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
+    let extracting = features.context.access.clone().follow_extracts(extractors);
+    servers.spawn(stop.clone().run_until_cancelled_owned(extracting).map(|_| Ok(())));
     let discarding =
         features.context.submissions.clone().discard_erased(features.context.access.follower("submissions"));
     servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));

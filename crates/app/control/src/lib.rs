@@ -157,6 +157,7 @@ impl ControlServices {
                 store: store(),
                 lease: services.backend.lease().cloned(),
                 log: log(),
+                catalog: catalog(),
                 policy: policy(),
                 review: services.review.clone(),
                 publisher: publisher(),

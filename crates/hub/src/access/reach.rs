@@ -8,12 +8,49 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+use minicbor::Encode;
 
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::Reader;
+use super::service::AccessService;
 use crate::catalog::lineage;
 use crate::catalog::ownership::release_table;
+
+/// The hubs that got all of a version that its marking allows every hub to have.
+#[derive(Encode)]
+pub(super) enum Recipients {
+    /// It was not sent to an audience.
+    #[n(0)]
+    Named,
+    /// An audience whose members an earlier release did not record.
+    #[n(1)]
+    Unrecorded,
+    #[n(2)]
+    Hubs(#[n(0)] BTreeSet<HubId>),
+}
+
+impl AccessService {
+    /// `None` until the version's log entry is mirrored here.
+    pub(super) fn recipients(&self, record: &ObjectRecord) -> Result<Option<Recipients>, StoreError> {
+        let local = &self.log;
+        if record.origin == local.me {
+            let hubs = release_table(&self.catalog, record)?.as_ref().map(given_all_that_is_open);
+            return Ok(Some(Recipients::Hubs(hubs.unwrap_or_default())));
+        }
+        let log = record.object.log;
+        let entry = match local.store.logs.entry(&log, record.object.index) {
+            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
+            entry => entry?,
+        };
+        let header = entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());
+        let Some(header) = header else { return Ok(Some(Recipients::Named)) };
+        let Addressing::Audience { audience } = &header.terms().addressing else { return Ok(Some(Recipients::Named)) };
+        let members = lineage::members(&local.store, &log, audience)?;
+        Ok(Some(if members.is_empty() { Recipients::Unrecorded } else { Recipients::Hubs(members) }))
+    }
+}
 
 impl Reader<'_> {
     /// Whether a version is intelligence that was released to all hubs currently allowed to receive data. `None` until its log
@@ -25,22 +62,11 @@ impl Reader<'_> {
         let Some(record) = handle.record.as_deref().filter(|_| grant.profile.kind == ObjectKind::Intelligence) else {
             return Ok(Some(false));
         };
-        let hubs: BTreeSet<_> = if handle.origin == local.me {
-            release_table(&self.access.catalog, record)?.as_ref().map(given_all_that_is_open).unwrap_or_default()
-        } else {
-            let log = record.object.log;
-            let entry = match local.store.logs.entry(&log, record.object.index) {
-                Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
-                entry => entry?,
-            };
-            let Some(wire) = &entry.header else { return Ok(Some(false)) };
-            let Ok(header) = EnvelopeHeader::from_wire(wire, &local.consortium, &log) else { return Ok(Some(false)) };
-            let Addressing::Audience { audience } = &header.terms().addressing else { return Ok(Some(false)) };
-            let members = lineage::members(&local.store, &log, audience)?;
-            if members.is_empty() {
-                return Ok(Some(true));
-            }
-            members
+        let hubs = match self.access.recipients(record)? {
+            None => return Ok(None),
+            Some(Recipients::Named) => return Ok(Some(false)),
+            Some(Recipients::Unrecorded) => return Ok(Some(true)),
+            Some(Recipients::Hubs(hubs)) => hubs,
         };
         let snapshot = local.membership.snapshot();
         let mut others = snapshot.roster.active_hubs().map(|hub| hub.id).filter(|hub| snapshot.may_receive(hub));

@@ -87,6 +87,8 @@ pub struct Catalog {
     /// Views that were verified since the start.
     pub(crate) proven: VerifiedViewCache,
     changed: watch::Sender<()>,
+    /// The position up to which extracts are stored; `None` unless this process stores them.
+    pub(crate) extracted: Mutex<Option<Cursor>>,
     is_indexing: AtomicBool,
     /// Whether all objects are known to be indexed by their words.
     has_words: AtomicBool,
@@ -123,6 +125,7 @@ impl Catalog {
             formats: formats.with(partner_rosters::PartnerRosters),
             proven: VerifiedViewCache::default(),
             changed,
+            extracted: Mutex::default(),
             is_indexing: AtomicBool::new(!is_indexed),
             has_words: AtomicBool::new(is_empty),
             linked_since: LinkedSince::default(),
@@ -214,6 +217,12 @@ impl Catalog {
     /// The position after the newest change.
     pub fn head(&self) -> Result<Cursor, StoreError> {
         self.store.catalog.changes_head()
+    }
+
+    /// The number of changes whose extracts are not stored yet.
+    pub fn extract_lag(&self) -> Result<u64, StoreError> {
+        let extracted = *self.extracted.lock();
+        extracted.map_or(Ok(0), |position| Ok(self.head()?.changes_since(position)))
     }
 
     /// The last position that precedes every version stored at or after a time.

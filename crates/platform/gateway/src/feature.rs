@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use cresset_hub::access::Extractor;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
@@ -59,6 +60,11 @@ pub trait HubFeature: Send + Sync {
 
     /// The status of the feature's [connectors](crate::connector). Must not block.
     fn targets(&self) -> Vec<TargetStatus> {
+        Vec::new()
+    }
+
+    /// The extracts that the hub stores of every object for this feature.
+    fn extracts(&self) -> Vec<Extractor> {
         Vec::new()
     }
 

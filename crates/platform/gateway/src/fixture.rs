@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+mod markings;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -62,6 +62,8 @@ pub struct HubMetricsSnapshot {
     pub refused: std::collections::BTreeMap<String, u64>,
     /// What is wrong with the disk: `full`, `damaged`, `refused`.
     pub disk_trouble: Option<&'static str>,
+    /// Changes whose extracts are not stored yet.
+    pub extract_lag: u64,
     /// Counts of unreadable stored items.
     pub unreadable: cresset_provenance::unreadable::UnreadableCounts,
     /// Disk usage, fetches and traffic of attachments.
@@ -133,6 +135,7 @@ impl StatusService {
             withdrawals: self.recalls.attention().unwrap_or_default(),
             refused: replication.refused,
             disk_trouble: self.disk.disk_trouble(),
+            extract_lag: self.catalog.extract_lag().unwrap_or_default(),
             unreadable: self.disk.unreadable(),
             attachments: self.disk.attachments.figures(),
             gaps: self.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),

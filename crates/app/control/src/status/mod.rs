@@ -22,6 +22,7 @@ use cresset_api::http::ApiResult;
 use cresset_api::orders;
 use cresset_cli::deadlines::Deadline;
 use cresset_gateway::submissions::SubmissionQueue;
+use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
 use cresset_hub::ingest::IngestService;
@@ -65,6 +66,7 @@ pub struct StatusService {
     pub(super) store: Arc<Store>,
     pub lease: Option<Lease>,
     pub(super) log: Arc<LocalLog>,
+    pub(super) catalog: Arc<Catalog>,
     pub(super) policy: Arc<PolicyService>,
     pub history: Arc<HistoryService>,
     pub(super) review: Arc<ReviewQueue>,
@@ -205,6 +207,7 @@ impl StatusService {
             lower_bounds: lower_bounds(counts),
             unreadable_objects: self.disk.unreadable().objects,
             unreadable_documents: self.disk.unreadable().documents,
+            extract_lag: self.catalog.extract_lag()?,
             missing_attachments: self.disk.attachments.missing(),
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,

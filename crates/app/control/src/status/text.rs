@@ -68,6 +68,11 @@ pub fn status(answer: &StatusResponse) -> String {
         unreadable => format!("{}, {unreadable} UNREADABLE", count(CappedCount::Objects, answer.objects)),
     };
     table.row(["objects", &objects]);
+    // A hub in normal operation is always a few changes behind.
+    if answer.extract_lag > 100 {
+        let lag = format!("{} changes to go; lists and reports are complete, but slower", answer.extract_lag);
+        table.row(["warming up", &lag]);
+    }
     let waiting = format!(
         "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
         answer.envelopes_missing,

@@ -139,6 +139,9 @@ pub struct StatusResponse {
     /// Unreadable drafts, held publishes and documents in review.
     #[serde(default)]
     pub unreadable_documents: u64,
+    /// Changes whose extracts are not stored yet. Lists and reports open those objects, which is slower.
+    #[serde(default)]
+    pub extract_lag: u64,
     /// Own attachments whose file is missing.
     #[serde(default)]
     pub missing_attachments: u64,

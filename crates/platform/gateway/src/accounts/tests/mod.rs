@@ -1,5 +1,6 @@
 //! Tests of account assets, imports and storage against a running hub.
 
+mod extracts;
 mod importing;
 mod reading;
 mod storing;

@@ -1,0 +1,227 @@
+//! Follows the change feed, and stores the extracts of each object's newest version.
+
+use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_interop::attachment::without_key;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::{EXTRACT_CURSORS, ExtractBytes, ExtractId};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use tokio::task::block_in_place;
+
+use super::definition::Extractor;
+use super::rows::EncodedRows;
+use super::stored::{ExtractHeader, LoadedExtract, PATCHED_BYTES_MIN, ROW_BYTES_MAX, classes_digest};
+use crate::access::decision::ReadGrant;
+use crate::access::handle::ObjectHandle;
+use crate::access::service::AccessService;
+use crate::catalog::{CatalogSummary, ChangeKind, CurrentVersion, Cursor, Follower};
+use crate::parallel;
+
+/// One step takes this many changes, or fewer if their objects have more than [`STEP_UNITS`]. A hub stops between steps.
+const STEP_CHANGES: usize = 256;
+const STEP_UNITS: u64 = 20_000;
+/// The hub is busy while more changes than this arrive in a [`QUIET_PERIOD`].
+const QUIET_CHANGES_MAX: u64 = 100;
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// A busy hub still takes one step after this many periods.
+const BUSY_PERIODS_MAX: usize = 15;
+/// If more changes than this arrive during a step, the follower checks whether the hub is busy.
+const STEP_ARRIVALS_MAX: u64 = 8;
+const ERROR_PAUSE: Duration = Duration::from_secs(30);
+
+/// The writes of one step.
+#[derive(Default)]
+struct ExtractWrites {
+    new: Vec<(ObjectRef, ExtractId, ExtractBytes)>,
+    obsolete: Vec<ExtractId>,
+}
+
+/// A version, and the extracts that it lacks.
+struct PendingVersion {
+    record: ObjectRecord,
+    missing: Vec<(Extractor, ExtractId)>,
+}
+
+impl AccessService {
+    /// Keeps the extracts up to date, whenever publishing and ingest leave time for it. Runs in the writer until dropped.
+    pub async fn follow_extracts(self: Arc<Self>, extractors: Vec<Extractor>) {
+        loop {
+            if let Err(error) = self.follow_until_error(&extractors).await {
+                tracing::warn!(%error, "cannot store extracts: lists and reports are slower meanwhile; trying again");
+            }
+            tokio::time::sleep(ERROR_PAUSE).await;
+        }
+    }
+
+    /// Stores all missing extracts now.
+    pub fn update_extracts(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
+        while self.extract_step(extractors)? {}
+        Ok(())
+    }
+
+    async fn follow_until_error(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
+        let head = || block_in_place(|| self.catalog.head());
+        let mut changes = self.catalog.subscribe();
+        loop {
+            let before = head()?;
+            if !block_in_place(|| self.extract_step(extractors))? {
+                let _ = changes.changed().await;
+            } else if head()?.changes_since(before) <= STEP_ARRIVALS_MAX {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            for _ in 0..BUSY_PERIODS_MAX {
+                let before = head()?;
+                tokio::time::sleep(QUIET_PERIOD).await;
+                if head()?.changes_since(before) <= QUIET_CHANGES_MAX {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Handles the next changes, and returns whether there are more.
+    fn extract_step(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
+        // A new extract or revision changes the name, and so starts from the first change.
+        let name = Vec::from_iter(extractors.iter().map(|it| format!("{}.{}", it.kind as u8, it.revision))).join("-");
+        let follower = Follower::with_key(self.catalog.clone(), &format!("{EXTRACT_CURSORS}{name}"));
+        let after = follower.position()?.unwrap_or(Cursor::START);
+        *self.catalog.extracted.lock() = Some(after);
+        let mut page = self.catalog.feed(after, STEP_CHANGES).next_page()?;
+        if page.next == after {
+            return Ok(false);
+        }
+        let store = &self.log.store;
+        let uuids = Vec::from_iter(page.items.iter().map(|change| change.record.object.uuid));
+        let mut newest = Vec::<ObjectRecord>::new();
+        let mut units = 0;
+        for (change, current) in page.items.iter().zip(store.catalog.currents(&uuids)?) {
+            let (CurrentVersion::Live(record) | CurrentVersion::Withdrawn(record)) = current else { continue };
+            // The erasure of an earlier version counts, because the newest extract may be a patch against it.
+            let is_superseded = change.kind == ChangeKind::Stored && change.record.object != record.object;
+            if is_superseded || newest.iter().any(|other| other.object == record.object) {
+                continue;
+            }
+            units += record.units;
+            newest.push(record);
+            if units >= STEP_UNITS {
+                page.next = change.cursor;
+                page.more = true;
+                break;
+            }
+        }
+        // The write holds the commit lock, so it must not run at the pool's low priority.
+        let writes = parallel::EXTRACT.run(|| self.extract_all(newest, extractors))?;
+        store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
+        follower.set_position(page.next)?;
+        *self.catalog.extracted.lock() = Some(page.next);
+        Ok(page.more)
+    }
+
+    fn extract_all(&self, records: Vec<ObjectRecord>, extractors: &[Extractor]) -> Result<ExtractWrites, StoreError> {
+        let pending = self.lacking_extracts(records, extractors)?;
+        let records = Vec::from_iter(pending.iter().map(|version| &version.record));
+        let small = self.catalog.open_small(&records, |number, summary, _| Some((number, summary)))?;
+        let mut small: HashMap<_, _> = small.into_iter().map(|((at, summary), view)| (at, (summary, view))).collect();
+        let mut writes = ExtractWrites::default();
+        for (number, version) in pending.iter().enumerate() {
+            let record = &version.record;
+            let opened = match small.remove(&number) {
+                None => self.catalog.summary(record)?.zip(self.catalog.open_if_readable(&record.object)?),
+                opened => opened,
+            };
+            let Some((summary, view)) = opened else { continue };
+            // The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
+            match catch_unwind(AssertUnwindSafe(|| self.extract_version(version, summary, view, &mut writes))) {
+                Ok(done) => done?,
+                Err(_) => tracing::error!(object = %record.object.uuid.hyphenated(), "cannot compute an extract"),
+            }
+        }
+        Ok(writes)
+    }
+
+    fn lacking_extracts(
+        &self,
+        records: Vec<ObjectRecord>,
+        extractors: &[Extractor],
+    ) -> Result<Vec<PendingVersion>, StoreError> {
+        let store = &self.log.store;
+        let wanted =
+            |record: &ObjectRecord| Vec::from_iter(extractors.iter().filter_map(|it| Some((*it, it.id(record)?))));
+        let ids = Vec::from_iter(records.iter().flat_map(wanted).map(|(_, id)| id));
+        let mut stored = store.catalog.extracts(&ids)?.into_iter();
+        let mut pending = Vec::new();
+        for record in records {
+            let mut missing = Vec::new();
+            for (extractor, id) in wanted(&record) {
+                if LoadedExtract::complete(store, stored.next().flatten(), extractor.revision)?.is_none() {
+                    missing.push((extractor, id));
+                }
+            }
+            if !missing.is_empty() {
+                pending.push(PendingVersion { record, missing });
+            }
+        }
+        Ok(pending)
+    }
+
+    fn extract_version(
+        &self,
+        version: &PendingVersion,
+        summary: CatalogSummary,
+        view: VerifiedView,
+        writes: &mut ExtractWrites,
+    ) -> Result<(), StoreError> {
+        let catalog = &self.log.store.catalog;
+        let object = version.record.object;
+        let handle = ObjectHandle::from(version.record.clone());
+        let classes = classes_digest(&summary);
+        let view = without_key(view);
+        let grant = ReadGrant::everything(self.new_profile(&handle, summary)?);
+        let by_unit = match grant.verdict.len() {
+            1 => None,
+            _ => match grant.classes_by_unit(&view, self.schema_of(&view)) {
+                None => return Ok(()),
+                found => found,
+            },
+        };
+        let mut others = catalog.object_records(&object.uuid)?;
+        others.retain(|other| other.object != object);
+        for (extractor, id) in &version.missing {
+            let earlier = Vec::from_iter(others.iter().filter_map(|other| extractor.id(other)));
+            let mut earlier = catalog.existing_extracts(&earlier)?;
+            let rows = (extractor.run)(self.formats(), &view, by_unit.as_deref());
+            if rows.bytes.len() <= ROW_BYTES_MAX {
+                let is_grouped = extractor.is_scanned && others.is_empty();
+                let group = if is_grouped { self.decision_group(&handle, &grant.profile)? } else { None };
+                let revision = extractor.revision;
+                let header = ExtractHeader { revision, uuid: object.uuid, version: object.version, classes, group };
+                writes.new.push((object, *id, self.encode_extract(&header, &rows, &mut earlier)?));
+            }
+            writes.obsolete.append(&mut earlier);
+        }
+        Ok(())
+    }
+
+    /// Encodes rows, if possible as a patch against the last of `earlier`. Removes from that list what the result needs.
+    fn encode_extract(
+        &self,
+        header: &ExtractHeader,
+        rows: &EncodedRows,
+        earlier: &mut Vec<ExtractId>,
+    ) -> Result<ExtractBytes, StoreError> {
+        let whole = header.encode_whole(rows);
+        if let Some(id) = earlier.last().copied().filter(|_| rows.bytes.len() >= PATCHED_BYTES_MIN)
+            && let Some(base) = LoadedExtract::read(&self.log.store, id, header.revision)?
+            && let Some(patch) = header.encode_patch(rows, id, &base, whole.len())
+        {
+            earlier.retain(|other| *other != id && !base.bases.contains(other));
+            return Ok(patch);
+        }
+        Ok(whole)
+    }
+}

@@ -1,0 +1,144 @@
+//! Reads the extracts of given objects for one principal.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::ExtractBytes;
+
+use super::definition::{Extract, Extractor, encode_rows};
+use super::rows::EncodedRows;
+use super::stored::{LoadedExtract, classes_digest};
+use crate::access::cache::{Memo, ObjectProfile};
+use crate::access::decision::ReadGrant;
+use crate::access::handle::ObjectHandle;
+use crate::access::reader::Reader;
+
+/// The extracts of larger objects are not read ahead, so that a batch needs little memory.
+const BATCHED_UNITS_MAX: u64 = 1_024;
+
+type ExtractResult<R> = Result<Option<Extracted<R>>, StoreError>;
+
+/// The rows that a principal may see of one version.
+pub struct Extracted<R> {
+    /// The parts of the version that the principal may see.
+    pub grant: ReadGrant,
+    /// Their rows, in the order in which they were written.
+    pub rows: Vec<R>,
+}
+
+/// The rows of a redacted view, for an extract that [uses all units](Extract::USES_ALL_UNITS). Without them, one hidden unit
+/// would make every list open the object.
+struct RedactedRows<E>(EncodedRows, PhantomData<fn() -> E>);
+
+impl<E: Extract> Memo for RedactedRows<E> {
+    fn bytes(&self) -> usize {
+        self.0.bytes.capacity()
+    }
+}
+
+#[derive(Default)]
+struct ReadAhead {
+    profile: Option<Arc<ObjectProfile>>,
+    extract: Option<ExtractBytes>,
+}
+
+impl<'a> Reader<'a> {
+    /// The rows of the visible part of a version, current or not. `None` if it is hidden or unreadable. Logs the read of TLP:RED.
+    pub fn extract<E: Extract>(&self, handle: &ObjectHandle) -> ExtractResult<E::Row> {
+        self.extract_with::<E>(handle, ReadAhead::default())
+    }
+
+    /// [`Self::extract`] for each of a few hundred versions, with a few reads of the store for all small ones.
+    pub fn extracts<'r, E: Extract>(
+        &'r self,
+        handles: &'r [ObjectHandle],
+    ) -> Result<impl Iterator<Item = ExtractResult<E::Row>> + use<'r, 'a, E>, StoreError> {
+        let extractor = Extractor::of::<E>();
+        let mut all = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
+        let mut small = Vec::new();
+        let mut records = Vec::new();
+        let mut ids = Vec::new();
+        for (handle, (_, ahead)) in handles.iter().zip(&mut all) {
+            if let Some(record) = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)
+                && let Some(id) = extractor.id(record)
+            {
+                small.push((handle, ahead));
+                records.push(record);
+                ids.push(id);
+            }
+        }
+        self.access.catalog.open_small(&records, |number, summary, _| {
+            let (handle, ahead) = small.get_mut(number)?;
+            // After an error the summary is read again, which reports it.
+            ahead.profile = self.access.new_profile(handle, summary).ok();
+            None::<()>
+        })?;
+        for ((_, ahead), extract) in small.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
+            ahead.extract = extract;
+        }
+        Ok(all.into_iter().map(move |(handle, ahead)| self.extract_with::<E>(handle, ahead)))
+    }
+
+    fn extract_with<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {
+        let profile = match self.access.cache.get(handle).or(ahead.profile) {
+            None => self.access.uncached_profile(handle)?,
+            known => known,
+        };
+        let Some(profile) = profile else { return Ok(None) };
+        let Some(grant) = self.decide(handle, profile, None)?.grant() else { return Ok(None) };
+        if !handle.media_type().is_some_and(E::covers) {
+            return Ok(Some(Extracted { grant, rows: Vec::new() }));
+        }
+        let is_red = match E::USES_ALL_UNITS {
+            true => grant.is_red(grant.profile.summary.container),
+            false => grant.strictest_tlp() == Tlp::Red,
+        };
+        self.record_read_if(is_red, handle)?;
+        let rows = match self.stored_rows::<E>(handle, &grant, ahead.extract)? {
+            None => self.rows_of_object::<E>(handle, &grant)?,
+            stored => stored,
+        };
+        Ok(rows.map(|rows| Extracted { grant, rows }))
+    }
+
+    fn stored_rows<E: Extract>(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        read_ahead: Option<ExtractBytes>,
+    ) -> Result<Option<Vec<E::Row>>, StoreError> {
+        let store = &self.access.log.store;
+        let extractor = Extractor::of::<E>();
+        let Some(id) = handle.record.as_deref().and_then(|record| extractor.id(record)) else { return Ok(None) };
+        if (E::USES_ALL_UNITS && !grant.shows_all()) || store.catalog.is_unreadable(&handle.object) {
+            return Ok(None);
+        }
+        let loaded = match read_ahead {
+            None => LoadedExtract::read(store, id, extractor.revision)?,
+            own => LoadedExtract::complete(store, own, extractor.revision)?,
+        };
+        let fits = |loaded: &LoadedExtract| {
+            loaded.header.is_of(&handle.object) && loaded.header.classes == classes_digest(&grant.profile.summary)
+        };
+        Ok(loaded.filter(fits).and_then(|loaded| loaded.rows.visible(grant)))
+    }
+
+    fn rows_of_object<E: Extract>(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<Option<Vec<E::Row>>, StoreError> {
+        if let Some(known) = grant.memo::<RedactedRows<E>>() {
+            return Ok(known.0.all());
+        }
+        let Some(shown) = self.open_granted(handle, grant.clone())? else { return Ok(None) };
+        let encoded = encode_rows::<E>(self.access.formats(), shown.view(), None);
+        let rows = encoded.all();
+        if E::USES_ALL_UNITS {
+            self.memoise(grant, || RedactedRows::<E>(encoded, PhantomData));
+        }
+        Ok(rows)
+    }
+}

@@ -1,0 +1,194 @@
+//! Reads the extracts of all recent objects in one sequential pass.
+//!
+//! Reading each object's record and summary, and asking policy, would cost ten times as much as reading its extract. The follower
+//! therefore stores a digest of all that decisions depend on, the decision group. The scan decides for the first object of each
+//! group in the usual way, and applies the result to the others.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::ExtractId;
+
+use super::definition::{Extract, Extractor};
+use super::stored::{DecisionGroup, ExtractHeader, ExtractLayer};
+use crate::access::cache::ObjectProfile;
+use crate::access::decision::ReadGrant;
+use crate::access::handle::ObjectHandle;
+use crate::access::reader::Reader;
+use crate::access::service::AccessService;
+use crate::catalog::{CatalogSummary, ChangeKind};
+
+/// Decisions that one scan remembers.
+const GROUPS_MAX: usize = 8_192;
+
+/// A visible object that has one version, is not withdrawn, and did not come as history.
+pub struct ScannedObject<'a> {
+    /// The object.
+    pub uuid: ObjectUuid,
+    /// Its version.
+    pub version: ObjectVersion,
+    /// When it was stored here.
+    pub stored: UnixSeconds,
+    /// The hub that published it. Policy does not ask to withhold it.
+    pub origin: HubId,
+    /// Its format.
+    pub media_type: &'a str,
+    /// As [`ReadGrant::digest`].
+    pub grant_digest: u64,
+    /// As [`Reader::went_to_all`].
+    pub went_to_all: Option<bool>,
+}
+
+enum GroupDecision {
+    Hidden,
+    Visible(Box<VisibleGroup>),
+}
+
+/// The first object of a group, and what was decided for it.
+struct VisibleGroup {
+    handle: ObjectHandle,
+    grant: ReadGrant,
+    grant_digest: u64,
+    went_to_all: Option<bool>,
+}
+
+/// The objects in a part of the change feed.
+struct ChangedObjects {
+    /// Sorted. An object is there several times unless it was only stored, and only once.
+    uuids: Vec<u128>,
+    is_done: Vec<bool>,
+}
+
+impl ChangedObjects {
+    fn since(access: &AccessService, since: UnixSeconds) -> Result<Self, StoreError> {
+        let catalog = &access.log.store.catalog;
+        let unreadable = BTreeSet::from_iter(catalog.unreadable_versions().into_iter().map(|object| object.uuid));
+        let mut uuids = Vec::new();
+        for change in catalog.changed_objects(catalog.cursor_at(since)?) {
+            let (uuid, kind) = change?;
+            let times = if kind == ChangeKind::Stored && !unreadable.contains(&uuid) { 1 } else { 2 };
+            uuids.extend(std::iter::repeat_n(u128::from_be_bytes(uuid.0), times));
+        }
+        uuids.sort_unstable();
+        Ok(Self { is_done: vec![false; uuids.len()], uuids })
+    }
+
+    /// The flag of an object to which nothing has happened since it was stored.
+    fn untouched(&mut self, uuid: &ObjectUuid) -> Option<&mut bool> {
+        let uuid = u128::from_be_bytes(uuid.0);
+        let at = self.uuids.partition_point(|other| *other < uuid);
+        let is_once = self.uuids.get(at) == Some(&uuid) && self.uuids.get(at + 1) != Some(&uuid);
+        self.is_done.get_mut(at).filter(|is_done| is_once && !**is_done)
+    }
+
+    fn remaining(&self) -> Vec<ObjectUuid> {
+        let open = self.uuids.iter().zip(&self.is_done).filter(|(_, is_done)| !**is_done);
+        let mut uuids = Vec::from_iter(open.map(|(uuid, _)| ObjectUuid(uuid.to_be_bytes())));
+        uuids.dedup();
+        uuids
+    }
+}
+
+impl AccessService {
+    /// The decision group of a version. `None` if it needs a decision of its own.
+    pub(super) fn decision_group(
+        &self,
+        handle: &ObjectHandle,
+        profile: &ObjectProfile,
+    ) -> Result<Option<DecisionGroup>, StoreError> {
+        let Some(record) = handle.record.as_deref() else { return Ok(None) };
+        if profile.imported_from.is_some() || profile.redaction.is_some() || self.first_released(handle)?.is_some() {
+            return Ok(None);
+        }
+        let Some(recipients) = self.recipients(record)? else { return Ok(None) };
+        // Names what is left out, so that a new field of the summary separates groups. The title is not encoded.
+        let summary = CatalogSummary { tags: Vec::new(), more_tags: false, ..profile.summary.clone() };
+        let inputs = codec::encode(&(record.origin, record.object.log, &record.format, summary, recipients));
+        let digest = domain::AT_REST.digest(&[b"decision group", &inputs]);
+        let halves = digest.first_chunk().zip(digest.last_chunk());
+        Ok(halves.map(|(first, last)| (u64::from_be_bytes(*first), u64::from_be_bytes(*last))))
+    }
+}
+
+impl Reader<'_> {
+    /// Passes most visible objects that were stored since a time to `visit`, oldest first, with their visible rows.
+    ///
+    /// Returns all other objects that have changed since then and may be visible, for [`Self::extract`]. Never serve that list.
+    pub fn scan_extracts<E: Extract>(
+        &self,
+        since: UnixSeconds,
+        mut visit: impl FnMut(&ScannedObject<'_>, Vec<E::Row>),
+    ) -> Result<Vec<ObjectUuid>, StoreError> {
+        let mut changed = ChangedObjects::since(self.access, since)?;
+        let engine = &self.decider.engine;
+        // Assets and confirmations make the decision differ within a group.
+        if E::USES_ALL_UNITS || self.principal().assets.is_some() || engine.reads_anchoring() {
+            return Ok(changed.remaining());
+        }
+        let store = &self.access.log.store;
+        let forked = BTreeSet::from_iter(store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
+        let revision = Extractor::of::<E>().revision;
+        let mut decisions = HashMap::new();
+        let mut read = |id: ExtractId, bytes: &[u8]| -> Result<(), StoreError> {
+            let Some(layer) = ExtractLayer::decode(bytes, revision) else { return Ok(()) };
+            let header = &layer.header;
+            let Some((group, is_done)) = header.group.zip(changed.untouched(&header.uuid)) else { return Ok(()) };
+            if decisions.len() >= GROUPS_MAX {
+                decisions.clear();
+            }
+            let decision = match decisions.entry((group, engine.reads_clock().then_some(id.stored().0))) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(place) => match self.decide_group(header, id, &forked)? {
+                    Some(decision) => place.insert(decision),
+                    None => return Ok(()),
+                },
+            };
+            if let GroupDecision::Visible(first) = decision {
+                let Some(rows) = layer.whole_rows().and_then(|rows| rows.visible(&first.grant)) else { return Ok(()) };
+                let object = ScannedObject {
+                    uuid: header.uuid,
+                    version: header.version,
+                    stored: id.stored(),
+                    origin: first.handle.origin,
+                    media_type: first.handle.media_type().unwrap_or_default(),
+                    grant_digest: first.grant_digest,
+                    went_to_all: first.went_to_all,
+                };
+                visit(&object, rows);
+            }
+            *is_done = true;
+            Ok(())
+        };
+        store
+            .catalog
+            .scan_extracts(E::KIND as u8, since, |id, bytes| read(id, bytes).map(|()| !self.is_cancelled()))?;
+        Ok(changed.remaining())
+    }
+
+    /// Decides for one object. `None` if the result may not hold for its group.
+    fn decide_group(
+        &self,
+        header: &ExtractHeader,
+        id: ExtractId,
+        forked: &BTreeSet<LogId>,
+    ) -> Result<Option<GroupDecision>, StoreError> {
+        let is_it = |it: &ObjectHandle| header.is_of(&it.object) && it.stored == id.stored();
+        let Some(handle) = self.current(&header.uuid)?.filter(is_it) else { return Ok(None) };
+        let Some(profile) = self.access.uncached_profile(&handle)? else { return Ok(None) };
+        if forked.contains(&handle.object.log) || self.access.decision_group(&handle, &profile)? != header.group {
+            return Ok(None);
+        }
+        let Some(grant) = self.decide(&handle, profile, None)?.grant() else { return Ok(Some(GroupDecision::Hidden)) };
+        // Each read of TLP:RED is logged.
+        if grant.strictest_tlp() == Tlp::Red {
+            return Ok(None);
+        }
+        let went_to_all = self.went_to_all(&handle, &grant)?;
+        let first = VisibleGroup { grant_digest: grant.digest(), handle, grant, went_to_all };
+        Ok(Some(GroupDecision::Visible(Box::new(first))))
+    }
+}
