@@ -1,6 +1,7 @@
 //! Converts a user's file of any kind into a document of a registered format.
 
 use crate::extract::{self, CodePage, LegacyText};
+use crate::feed::FeedOptions;
 use crate::files::{FILE_BYTES_MAX, FileKind, intended_kind};
 use crate::format::Format;
 use crate::intake::{FileSample, IntakeError, decode, is_markup};
@@ -48,6 +49,8 @@ pub struct ListOptions {
     pub columns: Vec<ColumnChoice>,
     /// The code page of text that is not Unicode. Without one it is detected.
     pub encoding: Option<CodePage>,
+    /// Imports the list as an edition of this feed.
+    pub feed: Option<FeedOptions>,
 }
 
 impl ListOptions {
@@ -59,6 +62,7 @@ impl ListOptions {
         Ok(Self {
             columns: columns.map(str::parse).collect::<Result<_, _>>()?,
             encoding: encoding.map(str::parse).transpose()?,
+            feed: None,
         })
     }
 }
@@ -116,7 +120,12 @@ impl Formats {
         columns: &[ColumnChoice],
         bytes_max: usize,
     ) -> Result<DocumentWithLayout<'_>, IntakeError> {
-        self.import_with_options(file, about, &ListOptions { columns: columns.to_vec(), encoding: None }, bytes_max)
+        self.import_with_options(
+            file,
+            about,
+            &ListOptions { columns: columns.to_vec(), ..ListOptions::default() },
+            bytes_max,
+        )
     }
 
     /// Like [`Formats::import`], with options for a list.
@@ -131,7 +140,8 @@ impl Formats {
         bytes_max: usize,
     ) -> Result<DocumentWithLayout<'_>, IntakeError> {
         let columns = list.columns.as_slice();
-        let title = about.title.or(about.file_name).unwrap_or("Untitled");
+        let feed = list.feed.as_ref();
+        let title = about.title.or(feed.map(|feed| feed.name.as_str())).or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
             let cause = format!("the title must have 1 to {TITLE_CHARS_MAX} characters");
             return Err(IntakeError::new(cause, "change `--title`"));
@@ -140,11 +150,12 @@ impl Formats {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
         let file_name = about.file_name.unwrap_or_default();
-        let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding };
+        let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
         let is_list = about.format.is_some_and(|name| name.eq_ignore_ascii_case(LIST));
         let (format, text) = match about.format {
             Some(_) if is_list && list::is_container(&file) => return of_list(list::read(&file, options)?),
             Some(_) if is_list => return of_list(list::read(&decode(file, bytes_max)?, options)?),
+            Some(_) if feed.is_some() => return Err(IntakeError::new("a feed must be a list", "leave out `--format`")),
             None if list::is_container(&file) => return as_list(&file, options, true),
             Some(name) => {
                 let format = self.named(name).ok_or_else(|| self.unknown(name))?;
@@ -158,6 +169,11 @@ impl Formats {
                     return as_list(&text, options, true);
                 }
                 self.refuse_prefixed_json(&text)?;
+                if feed.is_some() && !list::has_records(&text) && (is_markup(&text) || self.recognise(&text).is_some())
+                {
+                    let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
+                    return Err(IntakeError::new(cause, "check that the download is not an error page"));
+                }
                 // A vendor's README can quote rules beside its indicators.
                 match self.recognise(&text).filter(|_| !is_markdown(&text)) {
                     Some(format) if format.media_type() == FileKind::File.media_type() => {
@@ -168,7 +184,8 @@ impl Formats {
                     None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
                     None => {
                         // Report a damaged rule file's error instead of importing its hashes as a list.
-                        let rules = intended_kind(&text, about.file_name).filter(|_| !is_markdown(&text));
+                        let rules =
+                            intended_kind(&text, about.file_name).filter(|_| feed.is_none() && !is_markdown(&text));
                         match as_list(&text, options, rules.is_none()) {
                             Err(error) => (rules.and_then(|it| self.named(it.name())).ok_or(error)?, text),
                             list => return list,
@@ -260,7 +277,12 @@ fn as_list(
     let list = list::read(text, options)?;
     let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
     let found = list.understood;
-    if may_be_prose && (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value) {
+    let is_prose = match options.feed {
+        // Nobody reads each edition, and an error message often quotes the client's address.
+        Some(_) => (1..=list.other_lines).contains(&found),
+        None => (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value),
+    };
+    if may_be_prose && is_prose {
         let all = list.understood + list.other_lines;
         let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));

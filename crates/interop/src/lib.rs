@@ -26,6 +26,7 @@ pub mod csaf;
 mod error;
 pub mod extract;
 pub mod feature;
+pub mod feed;
 pub mod fields;
 pub mod files;
 pub mod fingerprint;

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::mem::take;
 
+use cresset_protocol::object::marking::Pap;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -12,6 +13,7 @@ use super::layout::LineOutcome;
 use super::links::{LinkStatistics, could_be_contact};
 use super::neighbours::{self, DefangStatistics, TextKind};
 use super::report::{LineLocation, ListReport, NoteKind};
+use crate::feed::FeedHeader;
 use crate::intake::IntakeError;
 use crate::misp::UNKNOWN_ROLE_TAG;
 use crate::signs::{self, RestrictionSigns};
@@ -76,6 +78,10 @@ struct PendingAttribute {
 #[derive(Default)]
 pub(super) struct ListEventBuilder {
     pub(super) report: ListReport,
+    /// Set if the list is an edition of a feed.
+    pub(super) feed: Option<FeedHeader>,
+    /// The PAP of a list that states none.
+    pub(super) default_pap: Option<Pap>,
     /// The kind of text that surrounds the values of the current sheet.
     pub(super) kind: TextKind,
     /// The attributes of each earlier text or sheet.
@@ -261,6 +267,12 @@ impl ListEventBuilder {
                     earlier.entry.doubt.filter(|_| entry.doubt.is_some() || !entry.is_announced && !entry.is_defanged);
                 earlier.seen = [earlier.seen[0].into_iter().chain(seen[0]).min(), earlier.seen[1].max(seen[1])];
                 earlier.valid_until = earlier.valid_until.zip(valid_until).map(|(one, other)| one.max(other));
+                // The choice among a value's comments must not depend on the order of an edition's lines. Taking the shorter one
+                // keeps the text within its limit.
+                if self.feed.is_some() && (comment.len(), comment) < (earlier.comment.len(), earlier.comment.as_str()) {
+                    earlier.labels.add(signs::in_text(&earlier.comment));
+                    comment.clone_into(&mut earlier.comment);
+                }
                 self.repeated += 1;
                 continue;
             }
@@ -320,11 +332,17 @@ impl ListEventBuilder {
         self.settle_doubts();
         let is_undated =
             |it: &&PendingAttribute| it.seen[1].is_none() && it.to_ids.unwrap_or(it.entry.is_for_detection());
-        self.report.undated = self.attributes.iter().filter(is_undated).count();
+        if self.feed.is_some() {
+            // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
+            // also change the unit in every edition.
+            self.attributes.iter_mut().for_each(|attribute| attribute.seen[1] = None);
+        } else {
+            self.report.undated = self.attributes.iter().filter(is_undated).count();
+        }
         // If every value has a label, the list gets the least restrictive one.
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
         self.whole.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
-        let whole = self.whole;
+        let whole = self.whole.or_pap(self.default_pap);
         let notes = &mut self.report.notes;
         let stated = whole.describe().filter(|_| whole.is_strict());
         notes.extend(stated.map(|labels| format!("the whole list is restricted: {labels}")));
@@ -344,8 +362,13 @@ impl ListEventBuilder {
                 tags: labels.tags(Some(whole)).into_iter().chain(entry.has_unknown_role.then(role_tag)).collect(),
             },
         );
-        let event =
-            ListEventJson { info: title, published: true, tags: whole.tags(None), attributes: written.collect() };
+        let event = ListEventJson {
+            feed: self.feed,
+            info: title,
+            published: true,
+            tags: whole.tags(None),
+            attributes: written.collect(),
+        };
         (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
     }
 
@@ -389,6 +412,8 @@ fn outcome(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
 
 #[derive(Serialize)]
 struct ListEventJson<'t> {
+    #[serde(rename = "#feed", skip_serializing_if = "Option::is_none")]
+    feed: Option<FeedHeader>,
     info: &'t str,
     published: bool,
     #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]

@@ -52,6 +52,11 @@ impl ListLabels {
         Self { signs: RestrictionSigns { label: None, tlp, pap, ..self.signs }, ..self }
     }
 
+    /// Sets the PAP, unless one is stated.
+    pub(super) fn or_pap(self, pap: Option<Pap>) -> Self {
+        Self { signs: RestrictionSigns { pap: self.signs.pap.or(pap), ..self.signs }, ..self }
+    }
+
     /// Keeps only the explicit TLP and PAP labels, which permit sharing and use.
     pub(super) fn permissions(self) -> Self {
         RestrictionSigns { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..RestrictionSigns::default() }

@@ -42,6 +42,7 @@ pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
 
 use crate::extract::CodePage;
+use crate::feed::{FeedHeader, FeedOptions};
 use crate::intake::IntakeError;
 use crate::signs::RestrictionSigns;
 use decode::Decoder;
@@ -57,6 +58,7 @@ pub(crate) struct ListReadOptions<'a> {
     pub(crate) file_name: &'a str,
     pub(crate) columns: &'a [ColumnChoice],
     pub(crate) encoding: Option<CodePage>,
+    pub(crate) feed: Option<&'a FeedOptions>,
 }
 
 #[derive(Clone, Debug)]
@@ -84,6 +86,11 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
         return Err(IntakeError::more_than(LIST_BYTES_MAX >> 20, "MiB"));
     }
     let mut reader = ListReader::new(options.columns);
+    if let Some(feed) = options.feed {
+        let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_container(file);
+        reader.event.feed = Some(FeedHeader { name: feed.name.clone(), ends_mid_line });
+        reader.event.default_pap = feed.pap;
+    }
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.file(file, None)?;
     let text = parts::read(&document, options.file_name, &mut reader)?;

@@ -1,5 +1,6 @@
 mod code_pages;
 mod documents;
+mod editions;
 mod mail;
 mod records;
 mod reports;
