@@ -6,6 +6,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset publish event.json --group energy --hold 5m",
     "cresset publish red.json --to EE,FI --lane urgent",
     "cresset publish indicators.csv --label green --title \"Phishing wave\"",
+    "cresset publish --feed c2-servers c2.txt --label green --pap green",
     "cresset publish playbook.pdf --format file --label green",
     "cresset publish event.json --retention 90d",
     "cresset publish seen.csv --label amber+strict --matchable",

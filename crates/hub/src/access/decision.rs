@@ -140,6 +140,11 @@ impl ReadGrant {
         timed
     }
 
+    /// Whether the version is an edition of a named feed.
+    pub fn is_edition(&self) -> bool {
+        self.profile.summary.is_edition()
+    }
+
     pub(super) fn is_red(&self, class: usize) -> bool {
         self.profile.summary.classes.get(class).is_some_and(|class| class.tlp == Tlp::Red)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
@@ -54,6 +54,11 @@ impl Reader<'_> {
     pub fn versions(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
         let records = self.access.catalog.versions(id)?;
         Ok(records.into_iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect())
+    }
+
+    /// The newest edition of a feed that this hub has destroyed as outdated. The handles of such editions say that they are withdrawn.
+    pub fn last_pruned(&self, id: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
+        self.access.catalog.last_pruned(id)
     }
 
     /// Opens the visible part of a superseded version. Use it only for comparison with the current one, as the read is not logged.

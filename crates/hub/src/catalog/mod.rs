@@ -5,6 +5,7 @@
 mod additions;
 mod collector;
 mod earlier_words;
+mod editions;
 mod feed;
 mod find;
 mod follower;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use cresset_interop::feed::FEED_TAG;
 use cresset_interop::fields::{of_object, states_pap_amber, texts};
 use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{Victims, stated_kind_in};
@@ -159,6 +160,11 @@ impl CatalogSummary {
             more_tags,
             states_pap_amber: states_pap_amber(schema, units),
         })
+    }
+
+    /// Whether the version is an edition of a named feed.
+    pub fn is_edition(&self) -> bool {
+        self.tags.iter().any(|tag| tag.on_container && tag.name == FEED_TAG)
     }
 
     /// Encodes the summary without the title, which is stored separately.

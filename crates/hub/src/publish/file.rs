@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_interop::feed::{FeedOptions, is_imported_edition};
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
 use cresset_interop::{
@@ -11,6 +12,7 @@ use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
+use super::feed::{FeedPublisher, suggest_feed};
 use super::intake::DOCUMENT_BYTES_MAX;
 use super::request::PublishQuery;
 use super::response::PublishResponse;
@@ -60,6 +62,13 @@ pub fn apply_date(document: &[u8], layout: Option<&mut ListLayout>, seen: &str) 
     date_list(document, seen.parse()?)
 }
 
+fn with_notes(mut response: PublishResponse, notes: Vec<String>) -> PublishResponse {
+    if let Some(object) = response.objects.first_mut() {
+        object.warnings.extend(notes);
+    }
+    response
+}
+
 impl Publisher {
     /// Like [`Publisher::publish`], for a file in any format. Skipped parts of the file are reported as warnings.
     pub async fn publish_file(
@@ -74,11 +83,29 @@ impl Publisher {
             query.derived_from.get_or_insert_default().0.extend(inputs.0);
         }
         let front = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
-        let (mut document, notes) = self.import(body, &mut query).await?;
+        let (document, mut notes) = self.import(body, &mut query).await?;
+        if is_imported_edition(&document) {
+            let response = self.publish_edition(FeedPublisher::Operator(user), front, document, query).await?;
+            return Ok(with_notes(response, notes));
+        }
+        let (similar, mut document) =
+            self.blocking(move |service| Ok((suggest_feed(service, &document)?, document))).await?;
         document.splice(..0, front);
-        let mut answer = self.publish(user, document, query).await?;
-        answer.objects.iter_mut().take(1).for_each(|object| object.warnings.extend(notes.iter().cloned()));
-        Ok(answer)
+        let response = self.publish(user, document, query).await?;
+        let is_new = |uuid: String| response.objects.iter().all(|object| object.uuid != uuid);
+        notes.extend(similar.into_iter().find(|(uuid, _)| is_new(uuid.hyphenated())).map(|(_, warning)| warning));
+        Ok(with_notes(response, notes))
+    }
+
+    /// Publishes a list as the next edition of the feed that the query names.
+    pub async fn publish_list(
+        self: &Arc<Self>,
+        by: FeedPublisher,
+        list: Vec<u8>,
+        mut query: PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let (document, notes) = self.import(list, &mut query).await?;
+        Ok(with_notes(self.publish_edition(by, Vec::new(), document, query).await?, notes))
     }
 
     /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
@@ -126,8 +153,17 @@ impl Publisher {
         let title = query.title.take();
         let columns = query.columns.take();
         let encoding = query.encoding.take();
+        let feed = match (query.feed.take(), query.pap.take()) {
+            (Some(_), _) if query.seen.is_some() => {
+                return Err(ServiceError::usage("`feed` cannot be combined with `seen`"));
+            }
+            (Some(name), pap) => Some(FeedOptions::parse(&name, pap.as_deref()).map_err(PublishError::Intake)?),
+            (None, Some(_)) => return Err(ServiceError::usage("`pap` needs `feed`")),
+            (None, None) => None,
+        };
         let conflict = |what: &str| ServiceError::usage(format!("`media_type` cannot be combined with {what}"));
         match &query.media_type {
+            Some(_) if feed.is_some() => return Err(conflict("`feed`")),
             Some(_) if columns.is_some() => return Err(conflict("`columns`")),
             Some(_) if encoding.is_some() => return Err(conflict("`encoding`")),
             Some(_) if format.is_some() || title.is_some() => return Err(conflict("`format` or `title`")),
@@ -137,7 +173,8 @@ impl Publisher {
         let imported = self.blocking(move |service| {
             let about = FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
             let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
-            let options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
+            let mut options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
+            options.feed = feed;
             let (imported, layout) =
                 import_with_options(&service.catalog.formats, file, about, &options).map_err(PublishError::Intake)?;
             Ok((imported.stated_media_type(), imported.document, imported.notes, layout))

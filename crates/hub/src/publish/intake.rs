@@ -2,7 +2,10 @@
 //! options.
 
 use cresset_crypto::random_bytes;
-use cresset_interop::intake::{Amendment, IntakeContext, IntakeSummary, NormalisedDocument, StatedLabel, decode};
+use cresset_interop::feed::{Edition, ListDocument, is_imported_edition};
+use cresset_interop::intake::{
+    Amendment, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel, decode,
+};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, Warning};
 use cresset_policy::Overrides;
@@ -11,6 +14,8 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
 use parking_lot::Mutex;
 
 use super::numbering::{numbered, numbered_key};
@@ -21,6 +26,9 @@ use crate::order::{EventAmendment, EventAmendments, is_matchable};
 
 /// Maximum document size after decompression.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
+/// The age at which an unchanged edition of a feed gets a new version. Its values age from the version, and must stay in a block
+/// list of the last day.
+pub const EDITION_RENEWAL_S: u64 = 12 * 3_600;
 const SECRET_KEY: &str = "intake/secret";
 
 /// `--label`, `--distribution` and `--matchable`.
@@ -54,11 +62,26 @@ pub fn take_in(
     options: IntakeOptions,
     user: Option<u32>,
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
+    // An operator may also approve or explain an edition, which must then be the document that a publish would plan.
+    let bytes = if is_imported_edition(&bytes) { identify_edition(service, &bytes, None)?.document } else { bytes };
     let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
     if related::applies_to(format) {
         document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
     }
     Ok((document, amendments))
+}
+
+/// Gives an imported edition its UUIDs. Erased values are left out, because refusing the list would stop the feed for good.
+pub(super) fn identify_edition(
+    service: &Publisher,
+    document: &[u8],
+    owner: Option<ObjectUuid>,
+) -> Result<Edition, PublishError> {
+    let secret = secret(service)?;
+    let erased = service.suppressions.values();
+    let is_erased = |text: &str| !erased.is_empty() && erased.is_in_content(text);
+    let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
+    edition.ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))
 }
 
 fn amend(
@@ -166,10 +189,11 @@ fn version_of_content(
     let remembered = numbered(service, uuid)?.map(|(version, of)| (version, of == digest));
     let newest = own_versions(&service.catalog, uuid)?.pop();
     let is_marked_otherwise = newest.as_ref().is_some_and(|it| matchable && !has_purpose(it, MATCHABLE_PURPOSE));
+    let is_due = newest.as_ref().map_or(Ok(false), |record| needs_renewal(service, record))?;
     let newest = newest.map(|record| record.object.version.0);
     // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
     let is_usable = |version| {
-        (Some(version) > newest || (Some(version) == newest && !is_marked_otherwise))
+        (Some(version) > newest || (Some(version) == newest && !is_marked_otherwise && !is_due))
             && !service.suppressions.is_allowed(uuid, ObjectVersion(version))
     };
     if let Some((version, true)) = remembered.filter(|(version, _)| is_usable(*version)) {
@@ -179,6 +203,20 @@ fn version_of_content(
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
     service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
+}
+
+/// Whether a version is an edition of a feed that is old, or has used up a quarter of its retention period.
+fn needs_renewal(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
+    let period = record.retain_until.map_or(u64::MAX, |time| time.0.saturating_sub(record.stored.0));
+    let age = service.log.now().0.saturating_sub(record.stored.0.min(record.object.version.0));
+    // An expired edition has no tags left, so go by the row.
+    Ok(age >= EDITION_RENEWAL_S.min(period / 4)
+        && service.store.cursors.cursor(&feed_key(&record.object.uuid))?.is_some())
+}
+
+/// The row that every feed of this hub has. It describes the file of the last edition.
+pub(super) fn feed_key(feed: &ObjectUuid) -> String {
+    format!("intake/feed/{}", feed.hyphenated())
 }
 
 /// The secret that UUIDs are derived with. It is in the database, so a restored hub derives the same ones.

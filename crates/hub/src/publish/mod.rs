@@ -12,6 +12,7 @@ mod document;
 pub mod embargo;
 pub(crate) mod eraser;
 mod error;
+pub mod feed;
 pub mod file;
 mod follow_up;
 mod forecast;
@@ -179,6 +180,8 @@ pub struct Publisher {
     pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
     pub(crate) under_way: ObjectLocks,
+    /// Held from the comparison of an edition with the last one until its release.
+    pub(crate) editions: tokio::sync::Mutex<()>,
     /// Caches and progress for propagating markings between STIX documents.
     pub(crate) related: related::PropagationState,
 }

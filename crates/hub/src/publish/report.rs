@@ -81,6 +81,7 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
         earlier: earlier.collect(),
         affected: Vec::new(),
         inputs: planned.derivation.sources().map(|sources| sources.len()).filter(|count| *count > 0),
+        feed: None,
     }
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::UnreadTextAction;
 use crate::inputs::DerivationInputs;
 
-/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&feed=&pap=&max_drop=&confirm_edition=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -51,6 +51,18 @@ pub struct PublishQuery {
     /// For `publish_file`: the date for undated values in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,
+    /// For `publish_file`: publish the list as the next edition of the feed with this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feed: Option<String>,
+    /// With `feed`: the PAP of a list that states none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pap: Option<String>,
+    /// The share of its values, in per cent, that an edition may drop without confirmation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_drop: Option<u8>,
+    /// Publish an edition although it looks cut off.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub confirm_edition: bool,
     /// What each object of the document is derived from; this hub withdraws it when one of them is withdrawn. If absent, a new version
     /// keeps the inputs of the earlier one.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -98,6 +98,24 @@ pub struct PublishedObject {
     /// The number of its inputs, if it is a derived object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<usize>,
+    /// How it differs from the last edition, if it is a feed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed: Option<FeedChange>,
+}
+
+/// How an edition of a feed differs from the one that the hub serves.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct FeedChange {
+    /// The feed's name.
+    pub name: String,
+    /// Values that the last edition lacks.
+    pub added: usize,
+    /// Values that only the last edition has.
+    pub dropped: usize,
+    /// Values that both have.
+    pub kept: usize,
+    /// The same edition is released or on hold already, so nothing was planned or published.
+    pub unchanged: bool,
 }
 
 /// A stored object that gets a new version.

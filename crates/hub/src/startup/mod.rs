@@ -330,6 +330,7 @@ impl HubServices {
             holds: Default::default(),
             outbox_indexes: Default::default(),
             under_way: Default::default(),
+            editions: Default::default(),
             related: Default::default(),
         });
         let ledger = Arc::new(ErasureLedger::open(backend.fence(config), backend.lease().is_some())?);

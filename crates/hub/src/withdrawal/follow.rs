@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{Binding, ConsortiumId, HeaderDigest, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::{LeafRef, SlotStatement};
@@ -96,9 +96,25 @@ impl Withdrawals {
             let copies = found.into_iter().map(|found| Ok((found, self.copy_at(&found.log, found.index)?)));
             self.open_cases_for(origin.id, size, copies.collect::<Result<_, StoreError>>()?)?;
         }
+        if origin.id != self.log.me {
+            for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
+                self.stop_fetching(log, &entry.leaf, intake)?;
+            }
+        }
         let next = followed + entries.len() as u64;
         self.set_followed(log, next)?;
         Ok(!entries.is_empty() && next < size)
+    }
+
+    /// Stops waiting for an envelope that its origin has destroyed, such as an edition of a feed that passed while this hub was away.
+    fn stop_fetching(&self, log: &LogId, erase: &Leaf, intake: &CountedLock) -> Result<(), StoreError> {
+        let Some(index) = self.store.logs.index_of(log, &NodeHash(erase.binding.0))? else { return Ok(()) };
+        let target = self.store.logs.entry(log, index)?.leaf;
+        let _intake = intake.lock();
+        if target.kind == LeafKind::Publish && self.store.envelopes.status(&HeaderDigest(target.binding.0))?.is_none() {
+            self.store.queues.remove_inbox(log, index)?;
+        }
+        Ok(())
     }
 
     /// What a leaf withdraws. A hub can withdraw only from its own logs.

@@ -9,6 +9,7 @@ mod case;
 mod class;
 mod destruction;
 mod direct;
+mod editions;
 mod follow;
 mod imported;
 mod journaled;

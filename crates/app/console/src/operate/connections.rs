@@ -46,6 +46,7 @@ impl ConnectionsPage {
             "feed" => "MISP feed",
             "taxii" => "TAXII",
             "csaf" => "CSAF",
+            "list" => "List of indicators",
             "exploited" => "Exploited vulnerabilities",
             "matching" => "Private matching",
             "notify" => "Notifications",

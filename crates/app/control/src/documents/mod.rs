@@ -14,6 +14,7 @@ use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::extract::CodePage;
+use cresset_interop::feed::FeedOptions;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{IntakeContext, IntakeError};
 use cresset_interop::{
@@ -47,6 +48,12 @@ pub struct FileOptions {
     /// When the values of a list were seen, for those without a date (2026-03-04, 2026-03-04T12:00:00Z) [default: now].
     #[arg(long, value_name = "DATE", value_parser = validated::<ListDate>)]
     pub(crate) seen: Option<String>,
+    /// Treat the list as the next edition of this feed. Each edition replaces the last, so values that it drops are unblocked.
+    #[arg(long, value_name = "NAME", conflicts_with = "seen")]
+    pub(crate) feed: Option<String>,
+    /// With --feed: PAP for a list that states none: clear, green, amber, red. Green and clear allow blocking.
+    #[arg(long, value_name = "PAP", requires = "feed")]
+    pub(crate) pap: Option<String>,
 }
 
 /// Validates an option as a `T`, but keeps the original text for use in suggested commands.
@@ -109,6 +116,13 @@ impl ValidatedFiles {
             }
         }
         inputs::leave_out_lists(&mut files);
+        if let Some(second) = files.get(1).filter(|_| options.feed.is_some()) {
+            return Err(CommandError::input(
+                second,
+                "an edition of a feed is one file",
+                "join the files, or use a feed for each",
+            ));
+        }
         let mut total = 0;
         let mut has_misp = false;
         let mut has_other = false;
@@ -142,8 +156,11 @@ impl ValidatedFiles {
     }
 
     fn import(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
-        let list =
+        let mut list =
             ListOptions::parse(self.options.columns.iter().map(String::as_str), self.options.encoding.as_deref())?;
+        if let Some(name) = &self.options.feed {
+            list.feed = Some(FeedOptions::parse(name, self.options.pap.as_deref())?);
+        }
         let (mut imported, mut layout) = import_with_options(&self.formats, file, about(&self.options, path), &list)?;
         if self.options.not_inspected {
             imported.document = accept_uninspected(&imported.document)?;

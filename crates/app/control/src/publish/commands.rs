@@ -80,6 +80,12 @@ pub struct PublishArguments {
     /// publish confirm`.
     #[arg(long)]
     pub(crate) confirm_withdrawals: bool,
+    /// With --feed: the share of its values that an edition may drop without --confirm-edition [default: 50].
+    #[arg(long, value_name = "PERCENT", requires = "feed", value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub(crate) max_drop: Option<u8>,
+    /// With --feed: publish the edition although it looks cut off, or has lost its label.
+    #[arg(long, requires = "feed")]
+    pub(crate) confirm_edition: bool,
     /// Send only if the result still matches this plan file.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
     pub(crate) plan: Option<PathBuf>,
@@ -311,6 +317,8 @@ impl BatchSender<'_> {
             .with("matchable", arguments.matchable.then_some(true))
             .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()))
             .with("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
+            .with("max_drop", arguments.max_drop)
+            .with("confirm_edition", arguments.confirm_edition.then_some(true))
             .with("dry_run", Some(dry_run))
     }
 }
@@ -318,8 +326,8 @@ impl BatchSender<'_> {
 /// Adds the file name and the user's options to a command that the hub suggests.
 fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
     let mut words = Vec::new();
-    let FileOptions { format, title, encoding, .. } = &arguments.options;
-    let given = [("--format", format), ("--title", title), ("--encoding", encoding)];
+    let FileOptions { format, title, encoding, feed, pap, .. } = &arguments.options;
+    let given = [("--format", format), ("--title", title), ("--encoding", encoding), ("--feed", feed), ("--pap", pap)];
     words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
     words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
     words.extend(arguments.options.seen.iter().map(|seen| format!("--seen {}", quoted(seen))));
@@ -385,6 +393,7 @@ mod tests {
                 earlier: Vec::new(),
                 affected: Vec::new(),
                 inputs: None,
+                feed: None,
             }],
             plan: None,
             hold: None,

@@ -145,7 +145,14 @@ impl EventReader<'_> {
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
-        let mut versions = replayed(versions).iter().peekable();
+        // A feed has thousands of pruned editions. Only those that this server holds tell it anything.
+        let last_pruned = if has_withdrawn { self.objects.last_pruned(event)? } else { None };
+        let mut versions = versions.to_vec();
+        versions.retain(|handle| {
+            let version = handle.object.version;
+            !handle.is_withdrawn || Some(version) > last_pruned || outlines.iter().any(|(of, _)| *of == version)
+        });
+        let mut versions = replayed(&versions).iter().peekable();
         while let Some(handle) = versions.next() {
             let version = handle.object.version;
             let was_fetched = fetched.contains(&handle.object.version);

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::decision::{ReadGrant, Visibility};
@@ -35,9 +35,17 @@ impl TransferReader<'_> {
         let mut note = |version: ObjectVersion, class: Class| {
             newest.entry(class).and_modify(|known| *known = version.max(*known)).or_insert(version);
         };
+        let last_pruned = self.reader.last_pruned(uuid)?;
         let is_gone = |record: &&ObjectRecord| record.standing == ObjectStatus::Withdrawn;
         for record in records.iter().filter(is_gone).filter(|record| delivered.includes(record.object.version)) {
-            note(record.object.version, self.class_of(record)?);
+            let ObjectRef { version, log, index, .. } = record.object;
+            if Some(version) > last_pruned || WithdrawalCase::get(&self.reader.access.log.store, &log, index)?.is_some()
+            {
+                note(version, self.class_of(record)?);
+            } else if offer.is_none() && delivered.live.as_ref().is_some_and(|sent| sent.version == version) {
+                // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
+                note(version, if is_hidden { STRICTER } else { HIDDEN });
+            }
         }
         if let Some(sent) = &delivered.live
             && let Some(class) = self.retraction_class(sent, &records, offer, is_hidden)?

@@ -101,6 +101,10 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
 
 /// Renders the result for one object.
 pub fn object(object: &PublishedObject) -> String {
+    if let Some(feed) = object.feed.as_ref().filter(|feed| feed.unchanged) {
+        let title = format!("{}  version {}  unchanged", clean(&object.uuid), object.version);
+        return format!("{title}\n  Feed {}: the hub has this edition already.\n", clean(&feed.name));
+    }
     let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, counted(object.units, "unit"));
     if let Some(reason) = &object.refused {
         return format!("{title}  NOT PUBLISHED\n  {}\n", clean(&reason.replace('\n', "; ")));
@@ -140,6 +144,9 @@ pub fn object(object: &PublishedObject) -> String {
 fn consequences(object: &PublishedObject) -> String {
     let verb = if object.release.is_some() { "is" } else { "would be" };
     let mut lines = Vec::from_iter(queued::describe(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
+    if let Some(feed) = &object.feed {
+        lines.push(format!("Feed {}: {} added, {} dropped, {} kept.", feed.name, feed.added, feed.dropped, feed.kept));
+    }
     if let Some(why) = &object.not_released {
         lines.push(format!("No other hub gets it: {}.", why.reason));
         lines.extend(why.command.iter().map(|command| match command.starts_with("cresset policy ") {
@@ -255,7 +262,8 @@ pub fn exit_code(answer: &PublishResponse) -> ExitCode {
     if answer.objects.iter().any(|object| object.refused.is_some()) {
         return ExitCode::Failure;
     }
-    if answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
+    let is_unchanged = answer.objects.iter().any(|object| object.feed.as_ref().is_some_and(|feed| feed.unchanged));
+    if !is_unchanged && answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
         return ExitCode::NothingReleased;
     }
     progress(answer)
@@ -353,6 +361,7 @@ mod tests {
             earlier: Vec::new(),
             affected: Vec::new(),
             inputs: None,
+            feed: None,
         };
         PublishResponse { objects: vec![object], plan: None, hold: None }
     }

@@ -1,0 +1,36 @@
+//! Which versions are editions of a feed, and which of those this hub has destroyed as outdated.
+
+use cresset_interop::feed::FEED_TAG;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::{Catalog, SearchTerm};
+
+impl Catalog {
+    /// Whether a version is an edition of a feed; `false` once it is destroyed.
+    pub(crate) fn is_edition(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
+        Ok(self.summary(record)?.is_some_and(|summary| summary.is_edition()))
+    }
+
+    /// The live version of each object that may be a feed. Empty while the index is being built.
+    pub(crate) fn feeds(&self) -> Result<Vec<ObjectRecord>, StoreError> {
+        let tagged = self.candidates_each(&[SearchTerm::Tag(FEED_TAG.to_owned())])?.pop().flatten();
+        let currents = tagged.into_iter().flatten().map(|uuid| self.current(&uuid).map(|current| current.live()));
+        currents.filter_map(Result::transpose).collect()
+    }
+
+    /// The newest edition that was destroyed as outdated. The records of such editions look withdrawn, but nobody withdrew them.
+    pub(crate) fn last_pruned(&self, feed: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
+        Ok(self.store.cursors.number(&pruned_key(feed))?.map(ObjectVersion))
+    }
+
+    pub(crate) fn note_pruned(&self, feed: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
+        let newest = self.last_pruned(feed)?.map_or(version, |last| last.max(version));
+        self.store.cursors.set_cursor(&pruned_key(feed), &newest.0.to_be_bytes())
+    }
+}
+
+fn pruned_key(feed: &ObjectUuid) -> String {
+    format!("retention/pruned/{}", feed.hyphenated())
+}

@@ -1,0 +1,180 @@
+//! Publishes one edition. The command line, the HTTPS API and the connector all come through here.
+
+use std::sync::Arc;
+
+use cresset_interop::feed::Edition;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::objects::ObjectRecord;
+
+use super::comparison::{LastEdition, remember_file};
+use crate::catalog::ownership::release_table;
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::publish::report::hold_answer;
+use crate::publish::request::PublishQuery;
+use crate::publish::response::{FeedChange, PublishResponse, PublishedObject};
+use crate::publish::submit::{PublishMode, ReleaseRequest, options};
+use crate::publish::{OwnershipClaim, Publisher, hold, intake};
+
+/// The share of its values, in per cent, that an edition may drop without confirmation.
+const MAX_DROP_DEFAULT: u8 = 50;
+
+/// Who publishes an edition. Each organisation has its own feed names, and so have the operators.
+#[derive(Clone, Copy, Debug)]
+pub enum FeedPublisher {
+    /// An operator with this Unix user, or a connector.
+    Operator(Option<u32>),
+    /// An account of this organisation.
+    Organisation(ObjectUuid),
+}
+
+impl Publisher {
+    /// Publishes an imported edition. `front` is the plan or the trial policies that the query announces.
+    pub(in crate::publish) async fn publish_edition(
+        self: &Arc<Self>,
+        by: FeedPublisher,
+        front: Vec<u8>,
+        document: Vec<u8>,
+        query: PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let (user, owner) = match by {
+            FeedPublisher::Operator(user) => (user, None),
+            FeedPublisher::Organisation(organisation) => (None, Some(organisation)),
+        };
+        let _turn = self.editions.lock().await;
+        let load = move |service: &Self| -> Result<(Edition, LastEdition), ServiceError> {
+            let edition = intake::identify_edition(service, &document, owner)?;
+            LastEdition::load(service, &edition).map(|last| (edition, last))
+        };
+        let (mut edition, last) = self.blocking(load).await?;
+        let change = last.change_to(&edition);
+        let warnings = check(&edition, &last, change.dropped, &query)?;
+        let document = std::mem::take(&mut edition.document);
+        let uuid = edition.uuid;
+        let is_dry_run = query.dry_run;
+        if let Some(organisation) = owner.filter(|_| !is_dry_run) {
+            self.blocking(move |service| {
+                // An edition that came back from other hubs after a restore has no claim.
+                service.adopt(&uuid, &organisation)?;
+                service.claim(&OwnershipClaim {
+                    organisation,
+                    object: uuid,
+                    media_type: MISP_MEDIA_TYPE,
+                    version: None,
+                })
+            })
+            .await?;
+        }
+        let (mut response, unchanged) = if is_dry_run || query.plan_bytes.or(query.policy_bytes).is_some() {
+            (self.publish(user, [front, document].concat(), query).await?, false)
+        } else {
+            self.release_edition(user, document, last.record, &query).await?
+        };
+        if !is_dry_run {
+            self.blocking(move |service| Ok(remember_file(service, &edition)?)).await?;
+        }
+        if let Some(object) = response.objects.first_mut() {
+            object.feed = Some(FeedChange { unchanged, ..change });
+            object.warnings.extend(warnings);
+        }
+        Ok(response)
+    }
+
+    /// Returns the response, and whether the edition was published or put on hold before.
+    async fn release_edition(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        document: Vec<u8>,
+        last: Option<ObjectRecord>,
+        query: &PublishQuery,
+    ) -> Result<(PublishResponse, bool), ServiceError> {
+        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
+        let (native, mut order) = self.take_in(document, options, user, self.order(query)?).await?;
+        let numbered = order.amendments.keys().next().copied();
+        let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
+        // The destroy-by time is part of every unit, so a new one changes them all. Keep it for a tenth of the period.
+        let earliest = order.retain_s.map(|seconds| self.log.now().0.saturating_add(seconds - seconds / 10));
+        let inherited = last.as_ref().and_then(|record| record.retain_until);
+        let inherited = inherited.filter(|time| earliest.is_some_and(|earliest| time.0 >= earliest));
+        order.destroy_by = order.destroy_by.into_iter().chain(inherited).min();
+
+        let hold_s = query.hold_s;
+        let asked = order.clone();
+        let find = move |service: &Self| find_repeat(service, (uuid, version), last, &asked, hold_s);
+        if let Some(response) = self.blocking(find).await? {
+            return Ok((response, true));
+        }
+        let terms = PublishMode::Order(order);
+        let request = ReleaseRequest { native: native.into(), terms, publisher: user, hold_s, keep_at_home: false };
+        let response = self.release(request).await?;
+        if response.objects.iter().any(|object| object.release.is_some()) {
+            // It has overtaken any editions that are still on hold.
+            self.blocking(move |service| Ok(hold::withhold(service, |held| held.0 == uuid && held.1 <= version)?))
+                .await?;
+        }
+        Ok((response, false))
+    }
+}
+
+/// Fails if the edition needs a confirmation that it lacks. Otherwise returns the warnings about it.
+fn check(
+    edition: &Edition,
+    last: &LastEdition,
+    dropped: usize,
+    query: &PublishQuery,
+) -> Result<Vec<String>, ServiceError> {
+    let max_drop = query.max_drop.unwrap_or(MAX_DROP_DEFAULT);
+    if max_drop > 100 {
+        return Err(ServiceError::usage("invalid `max_drop`: expected 0 to 100 per cent"));
+    }
+    let mut warnings = Vec::new();
+    if edition.excluded > 0 {
+        warnings.push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
+    }
+    let label = options(query.label.as_deref(), None)?.label;
+    // A plan is checked when it is saved.
+    let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
+    if let Some(doubt) = last.doubt(edition, dropped, label, max_drop).filter(|_| !is_confirmed) {
+        let name = &edition.header.name;
+        let message = format!("this edition of `{name}` needs confirmation: {doubt}");
+        if !query.dry_run || query.plan_out {
+            let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
+            return Err(ServiceError::usage(message).hint(hint));
+        }
+        warnings.push(message);
+    }
+    Ok(warnings)
+}
+
+/// The response for an edition that is released or on hold already, for the same recipients and under the same policy.
+fn find_repeat(
+    service: &Publisher,
+    (uuid, version): (ObjectUuid, ObjectVersion),
+    last: Option<ObjectRecord>,
+    order: &PublishParameters,
+    hold_s: Option<u64>,
+) -> Result<Option<PublishResponse>, ServiceError> {
+    let engine = service.policy.current();
+    let is_same = |table: &ReleaseAudit| {
+        !table.groups_of_recipients().is_empty()
+            && table.bundles == engine.bundles()
+            && PublishParameters::of(table, None).addressing == order.addressing
+    };
+    let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
+    let response = PublishResponse { objects: vec![object], plan: None, hold: None };
+    if let Some(record) = last.filter(|record| record.object.version == version) {
+        return Ok(release_table(&service.catalog, &record)?.filter(is_same).map(|_| response));
+    }
+    for (number, held) in hold::list(service)? {
+        if hold_s != Some(0)
+            && held.refused.is_none()
+            && held.objects == [(uuid, version)]
+            && hold::planned(service, number)?.is_some_and(|(plan, _)| plan.objects.iter().all(|it| is_same(&it.table)))
+        {
+            return Ok(Some(PublishResponse { hold: Some(hold_answer(service, number, &held)), ..response }));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,8 @@
+//! Named feeds: each edition of a list is a new version of one object.
+
+mod comparison;
+mod edition;
+mod suggestion;
+
+pub use edition::FeedPublisher;
+pub(super) use suggestion::suggest_feed;

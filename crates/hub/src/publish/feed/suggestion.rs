@@ -1,0 +1,44 @@
+//! Notices that a list is nearly the same as one that this hub has published.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::feed::ListDocument;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use crate::catalog::SearchTerm;
+use crate::publish::Publisher;
+
+/// How many values are looked up in the index. Shorter lists are not compared.
+const SAMPLE: usize = 20;
+/// How many objects with those values are examined.
+const CANDIDATES_MAX: usize = 16;
+
+/// The local objects that have three quarters of a list's values and a similar size, each with a warning that suggests `--feed`.
+/// No object is opened.
+pub(in crate::publish) fn suggest_feed(
+    service: &Publisher,
+    document: &[u8],
+) -> Result<Vec<(ObjectUuid, String)>, StoreError> {
+    let Some(list) = ListDocument::parse(document).filter(|list| list.value_count() >= SAMPLE) else {
+        return Ok(Vec::new());
+    };
+    let terms = Vec::from_iter(list.sample(SAMPLE).into_iter().map(SearchTerm::Exact));
+    let mut hits = BTreeMap::<ObjectUuid, usize>::new();
+    for uuid in service.catalog.candidates_each(&terms)?.into_iter().flatten().flatten() {
+        *hits.entry(uuid).or_default() += 1;
+    }
+    let mut similar = Vec::new();
+    for (uuid, _) in hits.into_iter().filter(|(_, count)| count * 4 >= terms.len() * 3).take(CANDIDATES_MAX) {
+        // A value can have several units, such as its tags.
+        let units_max = 4 * list.value_count() as u64;
+        if service.catalog.current(&uuid)?.live().is_some_and(|it| it.origin == service.me && it.units <= units_max) {
+            let warning = format!(
+                "this list is nearly the same as {}, whose values all stay listed; with `--feed NAME`, each edition replaces the last",
+                uuid.hyphenated()
+            );
+            similar.push((uuid, warning));
+        }
+    }
+    Ok(similar)
+}

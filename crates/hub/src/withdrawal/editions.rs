@@ -1,0 +1,53 @@
+//! Destroys the outdated editions of feeds. Their values are neither withdrawn nor suppressed.
+
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::public::EraseCause;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+
+use super::Withdrawals;
+use crate::error::ServiceError;
+
+/// The current edition, and the one that notifications compare it with.
+const NEWEST_KEPT: usize = 2;
+/// Each destruction flushes and compacts the database, so editions go in batches.
+const BATCH_MIN: usize = 4;
+
+impl Withdrawals {
+    /// The current edition of each feed, with the hub that publishes it.
+    pub fn feeds(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
+        Ok(self.publisher.catalog.feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
+    }
+
+    /// Destroys a feed's outdated editions, unless it is under a legal hold. `needed` gets the times at which the editions were
+    /// stored, oldest edition first, and returns the positions of those that must stay.
+    pub fn prune_editions(
+        &self,
+        feed: &ObjectUuid,
+        needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
+    ) -> Result<(), ServiceError> {
+        if self.legal_hold(feed)?.is_some() {
+            return Ok(());
+        }
+        let catalog = &self.publisher.catalog;
+        let mut copies = Vec::new();
+        for record in self.store.catalog.object_records(feed)? {
+            // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
+            if matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted) && catalog.is_edition(&record)? {
+                copies.push(record);
+            }
+        }
+        // The origin has one copy of an edition for each release of it.
+        let editions = Vec::from_iter(copies.chunk_by(|one, other| one.object.version == other.object.version));
+        let needed =
+            needed(&Vec::from_iter(editions.iter().filter_map(|copies| copies.last().map(|copy| copy.stored))));
+        let older = editions.iter().enumerate().take(editions.len().saturating_sub(NEWEST_KEPT));
+        let outdated: Vec<ObjectRecord> =
+            older.filter(|(position, _)| !needed.contains(position)).flat_map(|(_, copies)| copies.to_vec()).collect();
+        if let Some(last) = outdated.last().filter(|_| outdated.len() >= BATCH_MIN) {
+            catalog.note_pruned(feed, last.object.version)?;
+            self.destroy(&outdated, EraseCause::Retention)?;
+        }
+        Ok(())
+    }
+}
