@@ -11,6 +11,7 @@ use cresset_analysis::exploited;
 use cresset_attachments::AttachmentsConfig;
 use cresset_control::export::scheduled::AuditExportConfig;
 use cresset_csaf::{ProviderConfig, SourceConfig};
+use cresset_feeds::ListSourceConfig;
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{
     CertificateConfig, HubConfig, HubNetworkConfig, LogConfig, PolicyConfig, PublishConfig, ReviewConfig,
@@ -60,6 +61,8 @@ pub(crate) struct Config {
     pub(crate) csaf: Vec<SourceConfig>,
     /// Files and URLs with lists of exploited vulnerabilities.
     pub(crate) exploited: Vec<exploited::SourceConfig>,
+    /// Lists of indicators that this hub downloads and publishes as feeds.
+    pub(crate) list: Vec<ListSourceConfig>,
     /// Lets other hubs privately test whether this hub knows a value. Off if absent.
     pub(crate) matching: Option<cresset_matching::MatchingConfig>,
     /// Search engines and syslog servers that get indicators.
@@ -113,6 +116,8 @@ struct RawConfigFile {
     csaf: Vec<SourceConfig>,
     #[serde(default)]
     exploited: Vec<exploited::SourceConfig>,
+    #[serde(default)]
+    list: Vec<ListSourceConfig>,
     matching: Option<cresset_matching::MatchingConfig>,
     #[serde(default)]
     siem: Vec<cresset_siem::SiemConfig>,
@@ -163,6 +168,7 @@ impl From<RawConfigFile> for Config {
             csaf_provider: file.csaf_provider,
             csaf: file.csaf,
             exploited: file.exploited,
+            list: file.list,
             matching: file.matching,
             siem: file.siem,
             lake: file.lake,
@@ -230,6 +236,7 @@ impl Config {
             return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
         }
         exploited::check_sources(&config.exploited).map_err(ConfigError::Exploited)?;
+        ListSourceConfig::check_all(&config.list).map_err(ConfigError::List)?;
         cresset_siem::check_distinct(&config.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
         cresset_transfer::check_imports(&config.transfer_in, config.transfer_out.iter().map(|out| &out.directory))?;
         match &config.hub.former_keys {
@@ -309,6 +316,8 @@ pub(crate) enum ConfigError {
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),
     #[error("{0}")]
     Exploited(String),
+    #[error("{0}")]
+    List(String),
     #[error("[[siem]] `{name}` cannot be used")]
     Siem { name: String, source: cresset_siem::SiemError },
     #[error(transparent)]

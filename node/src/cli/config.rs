@@ -146,6 +146,10 @@ fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<S
         let url = source.url.as_str().split(['?', '#']).next().unwrap_or_default();
         add("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
     }
+    for source in &config.list {
+        let url = source.url.split(['?', '#']).next().unwrap_or_default();
+        add("list", &source.name, url, source.egress(), source.key_file.as_deref());
+    }
     for source in &config.exploited {
         if let Some(url) = source.url.as_deref().and_then(|url| url.split(['?', '#']).next()) {
             add("exploited", &source.name, url, source.egress(), None);

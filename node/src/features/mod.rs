@@ -88,7 +88,7 @@ impl Features {
         let reports = Arc::new(ReportService::new(&context, alerts.clone()));
         let siem = Arc::new(SiemGateway::new(&context, &config.siem));
         let transfers = Arc::new(TransferService::new(&context, services, &config.transfer_out, &config.transfer_in));
-        let feeds = Arc::new(FeedsGateway::new(&context));
+        let feeds = Arc::new(FeedsGateway::new(&context).with_sources(&config.list));
         let block_lists = feeds.block_lists.clone();
         let conditions = HubConditions { status: status.clone(), accounts };
         let notifier = Arc::new(Notifier::new(&context, alerts.clone(), Arc::new(conditions), &config.notify)?);

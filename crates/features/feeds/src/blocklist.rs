@@ -10,6 +10,7 @@ mod list;
 mod operator;
 mod pap;
 mod part;
+mod pruning;
 mod response;
 mod service;
 mod status;

@@ -1,4 +1,5 @@
 //! Block lists, rule sets and files for firewalls, resolvers and detection systems, built from objects of any format.
+//! Also the HTTPS route and the connector that publish editions of named feeds.
 //!
 //! The crate is internal to the node: its API may change in any release.
 
@@ -8,13 +9,14 @@
 mod blocklist;
 pub mod commands;
 pub mod control;
+mod editions;
 mod files;
 mod rules;
 
 use std::sync::Arc;
 
 use axum::{Extension, Router};
-use cresset_gateway::{GatewayContext, HubFeature};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -22,18 +24,28 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, ListingStatus, SourceStatus, WaitingObject};
+pub use self::editions::config::ListSourceConfig;
+use self::editions::connector::ListConnector;
 
 /// The routes below `/feeds/`.
 pub struct FeedsGateway {
     context: GatewayContext,
     /// The block lists, for operators.
     pub block_lists: Arc<BlockLists>,
+    connectors: Vec<ListConnector>,
 }
 
 impl FeedsGateway {
     /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), block_lists: Arc::new(BlockLists::new(context)) }
+        Self { context: context.clone(), block_lists: Arc::new(BlockLists::new(context)), connectors: Vec::new() }
+    }
+
+    /// Adds a connector for each `[[list]]` section.
+    #[must_use]
+    pub fn with_sources(mut self, sources: &[ListSourceConfig]) -> Self {
+        self.connectors = sources.iter().map(|source| ListConnector::new(&self.context, source.clone())).collect();
+        self
     }
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
@@ -47,6 +59,7 @@ fn routes() -> OpenApiRouter<GatewayContext> {
         .routes(routes!(blocklist::text))
         .routes(routes!(blocklist::rpz))
         .routes(routes!(blocklist::suricata))
+        .routes(routes!(editions::upload::post))
         .routes(routes!(rules::sigma))
         .routes(routes!(rules::yara))
         .routes(routes!(files::list))
@@ -62,7 +75,17 @@ impl HubFeature for FeedsGateway {
         control::routes(self.block_lists.clone())
     }
 
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.connectors.iter().map(|connector| connector.handle.status()).collect()
+    }
+
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(self.block_lists.clone().run(stop))
+        let connectors = Vec::from_iter(self.connectors.iter().map(|it| (it.handle.clone(), it.clone())));
+        Box::pin(async move {
+            let pruning = tokio::spawn(self.block_lists.clone().prune_feeds());
+            tokio::join!(self.block_lists.clone().run(stop.clone()), connector::run(connectors, stop));
+            pruning.abort();
+            let _ = pruning.await;
+        })
     }
 }

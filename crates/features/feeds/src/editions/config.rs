@@ -1,0 +1,122 @@
+//! The `[[list]]` sections of the configuration.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use axum::http::HeaderName;
+use axum::http::header::AUTHORIZATION;
+use cresset_gateway::outbound_section;
+use cresset_hub::config::UnreadTextAction;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::submit::options;
+use cresset_interop::ListOptions;
+use cresset_interop::feed::FeedOptions;
+use serde::Deserialize;
+use url::Url;
+
+/// The largest list that the importer reads.
+pub(super) const LIST_BYTES_MAX: usize = 64 << 20;
+
+outbound_section! {
+    /// `[[list]]`: a list of indicators at a URL, which the hub publishes as a feed of its operators.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct ListSourceConfig {
+        /// The name of the feed.
+        pub name: String,
+        /// Where the list is.
+        pub url: String,
+        /// Seconds between downloads.
+        #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
+        pub every: u64,
+        /// A file with the value of the header `key_header`.
+        pub key_file: Option<PathBuf>,
+        /// The header that carries the key; `Authorization` if absent.
+        pub key_header: Option<String>,
+        /// The feed's title; its name if absent.
+        pub title: Option<String>,
+        /// The TLP of a list that states none.
+        pub label: Option<String>,
+        /// The PAP of a list that states none.
+        pub pap: Option<String>,
+        /// Sharing groups to address.
+        #[serde(default)]
+        pub groups: Vec<String>,
+        /// Hubs to address.
+        #[serde(default)]
+        pub to: Vec<String>,
+        /// What columns mean, each as `NAME=MEANING`.
+        #[serde(default)]
+        pub columns: Vec<String>,
+        /// The code page of a list that is not Unicode.
+        pub encoding: Option<String>,
+        /// What happens to a list with text that the hub does not understand; as in `[publish]` if absent.
+        pub unread_text: Option<UnreadTextAction>,
+        /// The share of its values, in per cent, that an edition may drop.
+        pub max_drop: Option<u8>,
+        /// The retention class or period of each edition.
+        pub retention: Option<String>,
+    }
+    paths: key_file
+}
+
+const fn hourly() -> u64 {
+    3_600
+}
+
+impl ListSourceConfig {
+    /// Validates all sections. The error names the invalid one and the reason.
+    pub fn check_all(sources: &[Self]) -> Result<(), String> {
+        let mut names = BTreeSet::new();
+        sources.iter().try_for_each(|source| {
+            let is_unique = names.insert(source.name.to_ascii_lowercase());
+            let checked = if is_unique { source.check() } else { Err("another section has the same name".to_owned()) };
+            checked.map_err(|reason| format!("[[list]] `{}` cannot be used: {reason}", source.name))
+        })
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.location()?;
+        self.key_header()?;
+        FeedOptions::parse(&self.name, self.pap.as_deref()).map_err(|error| error.cause)?;
+        ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())
+            .map_err(|error| error.cause)?;
+        options(self.label.as_deref(), None).map_err(|error| error.message)?;
+        if self.max_drop > Some(100) {
+            return Err("invalid `max_drop`: expected 0 to 100 per cent".to_owned());
+        }
+        if self.every == 0 {
+            return Err(
+                "with `every = \"0\"` it would never be fetched; use `cresset publish --feed` instead".to_owned()
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn location(&self) -> Result<Url, &'static str> {
+        let url = Url::parse(&self.url).ok().filter(|url| url.scheme() == "https" && !url.authority().contains('@'));
+        url.ok_or("invalid `url`: expected https://HOST/PATH, without a user name")
+    }
+
+    pub(super) fn key_header(&self) -> Result<HeaderName, &'static str> {
+        let Some(name) = &self.key_header else { return Ok(AUTHORIZATION) };
+        name.parse().map_err(|_| "invalid `key_header`: expected the name of an HTTP header")
+    }
+
+    pub(super) fn query(&self) -> PublishQuery {
+        PublishQuery {
+            feed: Some(self.name.clone()),
+            title: self.title.clone(),
+            label: self.label.clone(),
+            pap: self.pap.clone(),
+            group: Some(self.groups.join(",")),
+            to: Some(self.to.join(",")),
+            columns: Some(self.columns.join("\n")),
+            encoding: self.encoding.clone(),
+            unread_text: self.unread_text,
+            max_drop: self.max_drop,
+            retention: self.retention.clone(),
+            ..PublishQuery::default()
+        }
+    }
+}

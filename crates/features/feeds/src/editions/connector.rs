@@ -1,0 +1,99 @@
+//! Downloads a list on a schedule, and publishes it as the next edition of a feed.
+
+use std::sync::Arc;
+
+use axum::http::header::{ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, retry_after,
+};
+use cresset_gateway::outbound::{OutboundClient, OutboundResponse, read_secret};
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
+use cresset_hub::publish::Publisher;
+use cresset_hub::publish::intake::EDITION_RENEWAL_S;
+use cresset_protocol::diagnostic::Problem;
+
+use super::config::{LIST_BYTES_MAX, ListSourceConfig};
+
+/// Longest pause after a failure, unless the interval is shorter.
+const RETRY_MAX_S: u64 = 3_600;
+
+#[derive(Clone)]
+pub(crate) struct ListConnector {
+    config: ListSourceConfig,
+    hub: HubInfo,
+    publisher: Arc<Publisher>,
+    pub(crate) handle: ConnectorHandle,
+    /// The headers that make a request conditional. They are kept only in memory, so that the list is published again after a
+    /// restore or a change of settings.
+    conditions: HeaderMap,
+    /// When the list is downloaded in any case, so that an unchanged feed is renewed.
+    conditions_expire: u64,
+}
+
+impl Connector for ListConnector {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+        // Public servers limit downloads, so do not spend one on an edition that cannot go out.
+        self.publisher.check_ready().map_err(|reason| Problem::new(format!("the hub cannot publish: {reason}")))?;
+        let query = self.config.query();
+        let retain_s = self.publisher.order(&query)?.retain_s;
+        let now = self.hub.now().0;
+        if now >= self.conditions_expire {
+            self.conditions.clear();
+        }
+        let Some(download) = self.download().await? else { return Ok(StepProgress::Idle) };
+        self.conditions.clear();
+        let response = self.publisher.publish_file(None, download.body, query).await?;
+        let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref());
+        self.handle.set_problem(unreleased.map(|why| {
+            let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
+            Problem::hinted(format!("no other hub gets the list: {}", why.reason), hint)
+        }));
+        if unreleased.is_none() {
+            for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
+                if let Some(value) = download.headers.get(validator) {
+                    self.conditions.insert(condition, value.clone());
+                }
+            }
+            self.conditions_expire = now + (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4);
+        }
+        Ok(StepProgress::Idle)
+    }
+}
+
+impl ListConnector {
+    pub(crate) fn new(context: &GatewayContext, config: ListSourceConfig) -> Self {
+        let schedule = ConnectorSchedule::every(config.every).with_retry_max(config.every.min(RETRY_MAX_S));
+        Self {
+            handle: ConnectorHandle::new(&context.hub, "list", &config.name, ConnectorDirection::Pull, schedule),
+            config,
+            hub: context.hub.clone(),
+            publisher: context.publisher.clone(),
+            conditions: HeaderMap::new(),
+            conditions_expire: 0,
+        }
+    }
+
+    /// Returns `None` if the list has not changed. The key and the certificates are read each time, to pick up renewed ones.
+    async fn download(&self) -> Result<Option<OutboundResponse>, ConnectorFailure> {
+        let url = self.config.location().map_err(Problem::new)?;
+        let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
+        let mut headers = self.conditions.clone();
+        if let Some(file) = &self.config.key_file {
+            let secret = read_secret(file).map_err(Problem::new)?;
+            let mut key = HeaderValue::from_str(&secret).map_err(Problem::new)?;
+            key.set_sensitive(true);
+            headers.insert(self.config.key_header().map_err(Problem::new)?, key);
+        }
+        let request = remote.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
+        let response = remote.send(request.headers(headers), LIST_BYTES_MAX).await?;
+        match response.status {
+            StatusCode::OK => Ok(Some(response)),
+            StatusCode::NOT_MODIFIED if !self.conditions.is_empty() => Ok(None),
+            status => {
+                let problem = Problem::hinted(format!("the server returned {status}"), "check `url` and `key_file`");
+                Err(ConnectorFailure::new(&problem).with_retry_after(retry_after(&response.headers)))
+            }
+        }
+    }
+}
