@@ -34,6 +34,11 @@ impl AttackTargets {
         attacked
     }
 
+    /// Whether an object names another element as a target.
+    pub(super) fn are_named_by(object: &Value<'_>) -> bool {
+        members(object, "ObjectReference").any(|it| ATTACKS.contains(&text(&it, "relationship_type").as_str()))
+    }
+
     fn holds(&self, element: &Value<'_>) -> bool {
         !self.0.is_empty() && uuid_at(element, "uuid").is_some_and(|uuid| self.0.contains(&uuid))
     }
