@@ -37,6 +37,7 @@ tests:
       - {series: 'cresset_withdrawals_awaiting_confirmation', values: 0+0x3000}
       - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
       - {series: 'cresset_objects_deferred', values: 0+0x3000}
+      - {series: 'cresset_patches_waiting', values: 0+0x3000}
       - {series: 'cresset_releases_stopped', values: 0+0x3000}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -77,6 +78,7 @@ tests:
       - {series: 'cresset_withdrawals_awaiting_confirmation', values: 1+0x3000}
       - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
       - {series: 'cresset_objects_deferred', values: 1+0x3000}
+      - {series: 'cresset_patches_waiting', values: 1+0x3000}
       - {series: 'cresset_releases_stopped', values: 1+0x3000}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -106,6 +108,7 @@ tests:
           - {labels: '{alertname="CressetReviewOverdue"}', value: 1}
           - {labels: '{alertname="CressetBlockListGrowth"}', value: 1}
           - {labels: '{alertname="CressetWithdrawalNeedsPerson"}', value: 1}
+          - {labels: '{alertname="CressetPatchesWaiting"}', value: 1}
           - {labels: '{alertname="CressetUpgradeNeeded"}', value: 1}
           - {labels: '{alertname="CressetReleasesStopped"}', value: 1}
   - name: each connector raises one alert while its peer is stopped, and none for a short outage

@@ -169,6 +169,13 @@ groups:
         annotations:
           summary: "A withdrawal waits for confirmation here, or is overdue at another hub."
           description: "Run `cresset withdrawals`."
+      - alert: CressetPatchesWaiting
+        expr: cresset_patches_waiting > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Objects are hidden because their updates build on a version which this hub lacks."
+          description: "Run `cresset status`, which names the origin and the cause."
       - alert: CressetUpgradeNeeded
         expr: cresset_objects_deferred > 0
         for: 1h

@@ -104,6 +104,7 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     gauge("replication_lag_leaves", "Leaves of other logs that are known but not mirrored yet", figures.lag);
     gauge("envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
     gauge("outbox_deliveries", "Direct deliveries waiting for their recipient; counting stops at 10,000", outbox);
+    gauge("patches_waiting", "Updates that build on a version which this hub lacks", figures.patches_waiting);
     gauge("objects_deferred", "Objects of other hubs that wait for an upgrade; counting stops at 10,000", deferred);
     gauge("peers_connected", "Other hubs with a session", connected as u64);
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
@@ -243,6 +244,7 @@ mod tests {
             outbox: 2,
             envelopes_missing: 4,
             deferred: 3,
+            patches_waiting: 2,
             received: 6,
             store: Default::default(),
             envelope_bytes: 4_096,
@@ -288,6 +290,7 @@ mod tests {
             "cresset_store_envelope_bytes 4096",
             "cresset_json_parsed_bytes_total 1087",
             "cresset_objects_deferred 3",
+            "cresset_patches_waiting 2",
             "cresset_peers_connected 1",
             "cresset_peer_mirrored_leaves{peer=\"ee.hub.example\"} 7",
             "cresset_peer_connected{peer=\"lu.hub.example\"} 0",

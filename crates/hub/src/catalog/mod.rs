@@ -17,6 +17,7 @@ pub mod manifests;
 mod origins;
 pub mod ownership;
 pub(crate) mod partner_rosters;
+mod payload;
 mod rare;
 pub(crate) mod recovered;
 pub mod stored_view;

@@ -105,6 +105,10 @@ impl<'a> IngestBatch<'a> {
     ) -> Result<IngestOutcome, ReceiveError> {
         Ok(match opened {
             DecryptionOutcome::View(opened) => self.admit(received, *opened, reception)?,
+            DecryptionOutcome::Patch(waiting, _) => {
+                waiting.enqueue(self.ingest)?;
+                IngestOutcome::Postponed
+            }
             DecryptionOutcome::Invalid(reason, opening) => {
                 // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
                 reception.opening = Some(opening);

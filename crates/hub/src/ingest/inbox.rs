@@ -140,7 +140,7 @@ fn take_stored(
     take(ingest, batch)
 }
 
-fn load(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<ReceivedEnvelope, ReceiveError> {
+pub(super) fn load(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<ReceivedEnvelope, ReceiveError> {
     let entry = ingest.store.logs.entry(log, index)?;
     let wire = entry.header.as_ref().ok_or(ReceiveError::NoHeader)?;
     let header = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).map_err(|_| ReceiveError::NoHeader)?;

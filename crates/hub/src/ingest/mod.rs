@@ -10,10 +10,12 @@ mod error;
 mod inbox;
 mod open;
 mod origin;
+mod patch;
 mod slice;
 #[cfg(test)]
 mod tests;
 mod upgrade;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +26,8 @@ use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, U
 use cresset_protocol::log::leaf::Leaf;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
 use cresset_provenance::{ProcessedLeaf, Store};
+use tokio::sync::Notify;
+use zeroize::Zeroizing;
 
 use crate::catalog::Catalog;
 use crate::counted_lock::{CountedLock, CountedLockGuard};
@@ -43,8 +47,10 @@ pub use error::ReceiveError;
 pub use inbox::entries;
 pub(crate) use inbox::{ENVELOPE_BYTES_MAX, wake_missing, wanted, work_off};
 pub(crate) use open::is_held;
+pub(crate) use patch::OpenedPatch;
 pub(crate) use slice::take_all;
 pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
+pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.
 const PENDING_BYTES_MAX: u64 = 16 << 20;
@@ -75,6 +81,8 @@ pub struct IngestService {
     pub received: AtomicU64,
     /// Objects of other hubs that were held or refused.
     pub not_taken: NotAcceptedCounts,
+    /// Wakes the task that expands patches.
+    pub(crate) patch_arrived: Notify,
 }
 
 /// A leaf of another hub with the envelope that it binds.
@@ -105,26 +113,29 @@ impl ReceivedEnvelope {
 }
 
 /// The body of an envelope.
-#[derive(Debug)]
 pub enum ReceivedBody {
     /// Just received: in memory, or spooled to the store.
     Brought(SpooledBytes),
     /// Already stored under this digest.
     Kept(HeaderDigest, u64),
+    /// A stored patch, with the payload of the whole view that it stands for.
+    Expanded(HeaderDigest, u64, Zeroizing<Vec<u8>>),
 }
 
 impl ReceivedBody {
     pub(crate) fn len(&self) -> u64 {
         match self {
             Self::Brought(bytes) => bytes.len(),
-            Self::Kept(_, len) => *len,
+            Self::Kept(_, len) | Self::Expanded(_, len, _) => *len,
         }
     }
 
     fn reader(&self, ingest: &IngestService) -> Result<CiphertextReader<'_>, ReceiveError> {
         match self {
             Self::Brought(bytes) => Ok(ingest.store.envelopes.read_bulk(bytes)),
-            Self::Kept(digest, _) => ingest.store.envelopes.envelope_reader(digest)?.ok_or(ReceiveError::Body),
+            Self::Kept(digest, _) | Self::Expanded(digest, ..) => {
+                ingest.store.envelopes.envelope_reader(digest)?.ok_or(ReceiveError::Body)
+            }
         }
     }
 }
@@ -163,7 +174,7 @@ pub enum IngestOutcome {
     KeyLearnt,
     /// The key for the envelope's group of recipients has not arrived yet.
     AwaitsKey,
-    /// A transferred object that is retried later, because the partner's roster is missing or an earlier withdrawal is pending.
+    /// Handled later: a patch, or a transferred object that waits for the partner's roster or for an earlier withdrawal.
     Postponed,
     /// Stored for other hubs; it is opened next from the inbox.
     KeptFirst,

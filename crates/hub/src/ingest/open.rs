@@ -1,7 +1,7 @@
 //! Finds the key for an envelope and decrypts it. Reads the store, writes nothing.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
@@ -17,6 +17,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, is_patch};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
@@ -27,7 +28,7 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
-use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, checks};
+use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, checks};
 use crate::catalog::stored_view;
 use crate::publish::redaction::{RedactedView, has_value};
 use crate::withdrawal;
@@ -35,6 +36,8 @@ use crate::withdrawal;
 pub(super) enum DecryptionOutcome {
     /// The parts of an object sent to this hub, verified against the logged commitment.
     View(Box<OpenedView>),
+    /// A patch, which a background task turns into the whole view.
+    Patch(Box<WaitingPatch>, Box<Patch>),
     /// The envelope decrypts, but its content does not match the logged commitment.
     Invalid(String, Opening),
     /// It uses a feature that this software version does not know.
@@ -259,8 +262,7 @@ fn verified(
     key: Option<ObjectKey>,
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
-    let OpenedEnvelope { opening, payload } = opened;
-    let payload_bytes = payload.len();
+    let OpenedEnvelope { opening, mut payload } = opened;
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
         Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record")),
@@ -268,6 +270,16 @@ fn verified(
         Err(error) => return Ok(DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening)),
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+    let has_patch = received.leaf.kind == LeafKind::Publish && is_patch(payload.fill_buf().map_err(OpenError::from)?);
+    let (payload_bytes, payload, key): (u64, Box<dyn Read + '_>, _) = match &received.body {
+        // The view cannot reproduce the envelope of a patch, so that stays stored.
+        ReceivedBody::Expanded(.., whole) => (whole.len() as u64, Box::new(whole.as_slice()), None),
+        _ if has_patch => {
+            let waiting = WaitingPatch { object: name, marking: share.marking, failure: None };
+            return patch(waiting, OpenedEnvelope { opening, payload });
+        }
+        _ => (payload.len(), Box::new(payload), key),
+    };
     let mut stored = ingest.store.objects.payload_writer(&name)?;
     stored_view::write_front(&opening.share, payload_bytes, &mut stored).map_err(StoreError::of_stream)?;
     let mut copied = CopyingReader { from: payload, to: &mut stored, tee, fault: None };
@@ -290,6 +302,21 @@ fn verified(
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
         Err(ReadError::View(error)) => DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
+    })
+}
+
+fn patch(waiting: WaitingPatch, opened: OpenedEnvelope<impl Read>) -> Result<DecryptionOutcome, ReceiveError> {
+    let OpenedEnvelope { opening, payload } = opened;
+    if payload.len() > PATCH_BYTES_MAX as u64 {
+        return Ok(DecryptionOutcome::Invalid(format!("a patch of more than {PATCH_BYTES_MAX} bytes"), opening));
+    }
+    Ok(match Patch::from_bytes(payload.into_vec()?.as_slice()) {
+        Ok(patch) if patch.base.version < waiting.object.version && patch.base.index < waiting.object.index => {
+            DecryptionOutcome::Patch(Box::new(waiting), Box::new(patch))
+        }
+        Ok(_) => DecryptionOutcome::Invalid("a patch whose base does not precede it".to_owned(), opening),
+        Err(error) if error.is_unknown_content() => unreadable("patch"),
+        Err(error) => DecryptionOutcome::Invalid(format!("invalid patch: {error}"), opening),
     })
 }
 

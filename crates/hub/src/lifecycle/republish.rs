@@ -76,7 +76,7 @@ fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), Rep
         let plans = imported::plan_all(&lifecycle.publisher, vec![foreign], &order).map_err(refused)?;
         return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &order);
     }
-    let object = publish::embargo::stored_object(&lifecycle.publisher, &view, &asked);
+    let object = publish::stored::stored_object(&lifecycle.publisher, &view, &asked);
     let mut object = object.ok_or_else(|| RepublishError::ForGood("the object is not complete".to_owned()))?;
     let was_kept_at_home = asked.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.

@@ -8,8 +8,8 @@ use cresset_policy::history::HistoryRecord;
 use cresset_protocol::ids::HubId;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::embargo::stored_object;
 use super::planning::Planner;
+use super::stored::stored_object;
 use super::{PlannedPublish, PublishError, Publisher, derived, returning};
 use crate::catalog::history;
 use crate::membership::MembershipSnapshot;

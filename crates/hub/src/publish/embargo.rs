@@ -7,16 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::{ParsedObject, fields};
+use cresset_interop::ParsedObject;
 use cresset_policy::{Overrides, ReleaseAudit};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::schema::FieldRoles;
-use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use jiff::Timestamp;
 
+use super::stored::stored_object;
 use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked};
 use crate::catalog::{Cursor, Query};
 use crate::log::is_kept;
@@ -138,20 +136,4 @@ fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError>
             Ok(true)
         }
     }
-}
-
-/// Rebuilds the object of a local version, with its original markings. `None` unless the view is complete.
-pub(crate) fn stored_object(service: &Publisher, view: &VerifiedView, table: &ReleaseAudit) -> Option<CtiObject> {
-    let share = view.share();
-    let schema = service.catalog.formats.schema(&share.media_type);
-    Some(CtiObject {
-        uuid: share.uuid,
-        version: share.version,
-        media_type: share.media_type.clone(),
-        kind: table.situation.object.kind,
-        source: fields::of_object(schema, view.units(), FieldRoles::CREATOR_ID),
-        marking: view.units().first()?.marking.clone(),
-        units: view.units().clone(),
-        native_digest: *view.native_digest()?,
-    })
 }

@@ -31,6 +31,7 @@ use cresset_provenance::{NewLeaf, SpooledBytes, StoreError};
 use super::derived::{parents_of_views, share_with};
 use super::imported::ForeignView;
 use super::limits::DELIVERY_BYTES_MAX;
+use super::patches::patch_for;
 use super::supersede::{SupersessionNotice, notice_key};
 use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
 use crate::catalog::ownership::accepted_versions;
@@ -192,6 +193,8 @@ fn leaves_of(
     let parents = parents_of_views(service, planned)?;
     let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
         let payload = whole.cut(snapshot, &view.payload_filter_in(schema, object))?;
+        let patch = patch_for(service, snapshot, planned, view, &payload);
+        let payload = patch.map_or(payload, |patch| OutgoingView::Bytes(Cow::Owned(patch)));
         let share = whole.share(object, view.marking.clone());
         let share = match planned.history.as_deref() {
             Some((history, _)) => history.encode_share(share),

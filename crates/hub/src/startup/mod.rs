@@ -63,7 +63,8 @@ use crate::sync::lanes::FetchLanes;
 use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
 use crate::sync::{
-    ReplicationStatus, Replicator, SeenCheckpoint, announce, catch_up, contacts, deliver, gate, withdrawals,
+    ReplicationStatus, Replicator, SeenCheckpoint, announce, catch_up, contacts, deliver, gate, patches, whole_views,
+    withdrawals,
 };
 use crate::withdrawal::{self, Withdrawals};
 use credentials::HubCredentials;
@@ -235,6 +236,8 @@ impl HubServices {
         tasks.restarting("own sites", on(&services.sites, SiteDeclarationService::distribute));
         tasks.restarting("start-up check", on(sync, gate::watch));
         tasks.restarting("direct deliveries", on(sync, deliver::run));
+        tasks.restarting("patches", on(sync, patches::run));
+        tasks.restarting("whole views", on(publisher, whole_views::serve));
         tasks.restarting("contacts", on(sync, contacts::run));
         tasks.restarting("own envelopes", on(lifecycle, own_envelopes::run));
         tasks.restarting("republishing", on(lifecycle, republish::run));
@@ -352,6 +355,7 @@ impl HubServices {
             intake: subjects.intake.clone(),
             received: Default::default(),
             not_taken: Default::default(),
+            patch_arrived: Notify::new(),
         });
         let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
         let sync = Arc::new(Replicator {

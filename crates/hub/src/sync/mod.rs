@@ -10,11 +10,13 @@ pub mod gate;
 mod heads;
 pub mod heartbeat;
 pub(crate) mod lanes;
+pub(crate) mod patches;
 pub mod replicate;
 mod roster_push;
 pub mod serve;
 #[cfg(test)]
 mod tests;
+pub(crate) mod whole_views;
 pub mod withdrawals;
 
 use std::collections::BTreeMap;

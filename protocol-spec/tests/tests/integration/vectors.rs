@@ -23,6 +23,7 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::patch::{Patch, PatchBase};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::view::verify;
 use cresset_protocol::signing::{LogKeys, LogSignatures, MlDsa65PublicKey, P384PublicKey};
@@ -373,4 +374,28 @@ fn attribute_trees_and_views() {
             "views": views,
         }),
     );
+}
+
+#[test]
+fn patches() {
+    let new = object();
+    let mut units: Vec<Unit> = new.units.clone().into_iter().collect();
+    // The new version inserts a unit, and changes the order and so the numbers of two markings.
+    units.remove(1);
+    units.swap(1, 2);
+    let old = CtiObject { version: ObjectVersion(TIME.0 - 1), units: units.into(), ..object() };
+    let old_tree = AttributeTree::build(&old, AttributeSeed::tree([2; 32])).unwrap();
+    let tree = AttributeTree::build(&new, AttributeSeed::tree([3; 32])).unwrap();
+    let cases = [("full", Tlp::Red), ("without the RED unit", Tlp::Green)].map(|(name, tlp)| {
+        let base = old_tree.view(&|_, unit| unit.marking.tlp <= tlp).unwrap().to_bytes();
+        let payload = tree.view(&|_, unit| unit.marking.tlp <= tlp).unwrap().to_bytes();
+        let patch = Patch::between(PatchBase { version: old.version, index: LeafIndex(5) }, &base, &payload).unwrap();
+        let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&new, &tree), Marking::new(tlp));
+        verify(&patch.expand(&base).unwrap(), &share).unwrap();
+        json!({
+            "name": name, "base": hex(base), "patch": hex(patch.to_bytes()), "payload": hex(payload),
+            "share": hex(share.to_bytes()),
+        })
+    });
+    check_vectors("patch.json", &json!({ "chapter": "24.1", "cases": cases }));
 }

@@ -40,6 +40,8 @@ pub struct HubMetricsSnapshot {
     pub envelopes_missing: u64,
     /// Received objects that cannot be read until this hub is upgraded.
     pub deferred: u64,
+    /// Patches whose base is missing.
+    pub patches_waiting: u64,
     /// Objects received from other hubs since the start.
     pub received: u64,
     /// Database operation counters since the start.
@@ -124,6 +126,7 @@ impl StatusService {
             outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
+            patches_waiting: self.stalled_patches().len() as u64,
             received: self.ingest.received.load(Ordering::Relaxed),
             store: self.store.counts(),
             envelope_bytes: self.store.envelopes.bytes(),

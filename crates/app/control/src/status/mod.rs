@@ -5,11 +5,12 @@ pub mod commands;
 pub mod conditions;
 pub mod deadlines;
 pub mod figures;
+pub(crate) mod patches;
 pub mod service_log;
 pub mod targets;
 pub mod text;
 pub mod types;
-pub(crate) mod upgrade;
+mod upgrade;
 pub mod watches;
 
 use std::sync::atomic::AtomicU64;
@@ -279,6 +280,7 @@ impl StatusService {
         }
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
         warnings.extend(self.upgrade_warnings());
+        warnings.extend(self.patch_warnings());
         warnings.extend(backlogs.unwrap_or_default());
         warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
         let foreign = self.lifecycle.renewal.foreign();

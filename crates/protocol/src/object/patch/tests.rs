@@ -27,7 +27,7 @@ fn units(count: u128) -> Vec<Unit> {
 /// The view without TLP:RED.
 fn payload(units: &[Unit], seed: u8) -> Vec<u8> {
     let units: Units = units.to_vec().into();
-    let tree = AttributeTree::from_units(&units, [seed; 32], AttributeSeed::new([seed; 32])).unwrap();
+    let tree = AttributeTree::from_units(&units, [seed; 32], AttributeSeed::tree([seed; 32])).unwrap();
     tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap().to_bytes()
 }
 
@@ -61,6 +61,18 @@ fn a_later_destroy_by_time_costs_no_unit() {
         all
     };
     assert!(round_trip(&until(100), &until(200)).len() < 200);
+}
+
+#[test]
+fn a_patch_of_a_redacted_view_stays_small_and_shows_nothing_withheld() {
+    let mut old = units(1_000);
+    old.insert(9, unit(7_000, Tlp::Red));
+    let mut new = old.clone();
+    new.insert(3, unit(7_001, Tlp::Red));
+    new.insert(500, unit(5_000, Tlp::Green));
+    let patch = round_trip(&old, &new);
+    assert!(patch.len() < 2_000, "{}", patch.len());
+    assert_eq!(String::from_utf8_lossy(&patch).matches("host-").count(), 1);
 }
 
 #[test]

@@ -1,0 +1,27 @@
+//! The encoded payload of a stored version, on which patches build.
+
+use std::io::Read;
+
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+
+use super::Catalog;
+use super::stored_view::{self, StoredViewError};
+
+impl Catalog {
+    /// The payload as it was received or published. `None` if it is absent, erased, lost or damaged.
+    pub(crate) fn payload_if_readable(&self, object: &ObjectRef) -> Result<Option<Vec<u8>>, StoreError> {
+        match self.whole_payload(object) {
+            Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => Err(error),
+            payload => Ok(payload.unwrap_or_default()),
+        }
+    }
+
+    fn whole_payload(&self, object: &ObjectRef) -> Result<Option<Vec<u8>>, StoredViewError> {
+        let Some(stored) = self.store.objects.read_payload(object)? else { return Ok(None) };
+        let mut payload = Vec::with_capacity(usize::try_from(stored.len()).unwrap_or_default());
+        let (_, mut rest) = stored_view::split(stored)?;
+        rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
+        Ok(Some(payload))
+    }
+}

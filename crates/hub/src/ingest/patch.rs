@@ -1,0 +1,54 @@
+//! Expands a stored patch, and passes its whole view through the usual verification and admission.
+
+use cresset_protocol::object::patch::Patch;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use zeroize::Zeroizing;
+
+use super::open::{self, AudienceKeys, DecryptionOutcome};
+use super::{IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, inbox, take};
+use crate::catalog::ownership::is_redacted_here;
+
+/// A decrypted patch with its envelope.
+pub(crate) struct OpenedPatch {
+    pub(crate) patch: Patch,
+    object: ObjectRef,
+    received: ReceivedEnvelope,
+}
+
+impl OpenedPatch {
+    /// `None` if the leaf needs nothing more, or is back with the inbox because its key is lost.
+    pub(crate) fn load(ingest: &IngestService, object: ObjectRef) -> Result<Option<Self>, ReceiveError> {
+        let received = inbox::load(ingest, &object.log, object.index)?;
+        let keys = AudienceKeys::of(ingest, std::slice::from_ref(&received));
+        Ok(match open::open(ingest, &keys, &received)? {
+            DecryptionOutcome::Patch(_, patch) => Some(Self { patch: *patch, object, received }),
+            _ => None,
+        })
+    }
+
+    /// The whole view's payload, or `None` without a usable base.
+    pub(crate) fn expand(&self, ingest: &IngestService) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
+        let base = self.patch.base;
+        for record in ingest.store.catalog.object_records(&self.object.uuid)? {
+            // This hub's own copy is at its RELEASE leaf, and serves as the base of an unredacted view.
+            let is_base = record.object.log == self.object.log
+                && record.object.version == base.version
+                && (record.object.index == base.index || record.origin == ingest.me);
+            if is_base
+                && !is_redacted_here(&record)
+                && let Some(payload) = ingest.catalog.payload_if_readable(&record.object)?
+                && let Some(whole) = self.patch.expand(&Zeroizing::new(payload))
+            {
+                return Ok(Some(whole));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Handles the envelope as if it held `whole`, which must be the patch's target.
+    pub(crate) fn take(self, ingest: &IngestService, whole: Zeroizing<Vec<u8>>) -> Result<IngestOutcome, ReceiveError> {
+        let body = ReceivedBody::Expanded(self.received.digest(), self.received.body.len(), whole);
+        take(ingest, ReceivedEnvelope { body, ..self.received })
+    }
+}

@@ -1,0 +1,99 @@
+//! The patches that are not expanded yet. Their leaves stay in the inbox, which keeps their keys and restores a lost row.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::IngestService;
+
+/// Names of the rows: this prefix, the log, a slash and the leaf's index.
+const WAITING: &str = "private/patches/";
+
+/// A version that arrived as a patch.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub struct WaitingPatch {
+    /// The version and its leaf.
+    #[n(0)]
+    pub object: ObjectRef,
+    /// The strictest marking of its view.
+    #[n(1)]
+    pub(crate) marking: Marking,
+    /// `None` before the first attempt.
+    #[n(2)]
+    pub failure: Option<PatchFailure>,
+}
+
+/// The failed attempts to get the whole view of a patch.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub struct PatchFailure {
+    /// When the first attempt failed.
+    #[n(0)]
+    pub since: UnixSeconds,
+    #[n(1)]
+    pub(crate) next_try: UnixSeconds,
+    /// Why the last attempt failed.
+    #[n(2)]
+    pub reason: String,
+}
+
+impl WaitingPatch {
+    /// Up to `limit` patches of a log in leaf order, from the leaf `first` on.
+    pub(crate) fn of_log(store: &Store, log: &LogId, first: u64, limit: usize) -> Result<Vec<Self>, StoreError> {
+        Self::read(store, &format!("{WAITING}{log}/"), &format!("{first:016x}"), limit)
+    }
+
+    /// The logs that have any. Reads one row if there is none.
+    pub(crate) fn logs(store: &Store) -> Result<BTreeSet<LogId>, StoreError> {
+        let mut logs = BTreeSet::new();
+        let mut from = String::new();
+        while let Some(patch) = Self::read(store, WAITING, &from, 1)?.pop() {
+            // This sorts after every index.
+            from = format!("{}/~", patch.object.log);
+            logs.insert(patch.object.log);
+        }
+        Ok(logs)
+    }
+
+    pub(crate) fn save(&self, store: &Store) -> Result<(), StoreError> {
+        store.cursors.set_cursor(&self.name(), &codec::encode(self))
+    }
+
+    pub(crate) fn remove(&self, store: &Store) -> Result<(), StoreError> {
+        store.cursors.remove_cursor(&self.name())
+    }
+
+    /// Stores the row, unless an earlier pass of the inbox has done so.
+    pub(super) fn enqueue(&self, ingest: &IngestService) -> Result<(), StoreError> {
+        if ingest.store.cursors.cursor(&self.name())?.is_none() {
+            self.save(&ingest.store)?;
+            ingest.patch_arrived.notify_one();
+        }
+        Ok(())
+    }
+
+    fn name(&self) -> String {
+        format!("{WAITING}{}/{:016x}", self.object.log, self.object.index.0)
+    }
+
+    fn read(store: &Store, prefix: &str, from: &str, limit: usize) -> Result<Vec<Self>, StoreError> {
+        let rows = store.cursors.cursors_from(prefix, from, limit)?;
+        let patches: Result<Vec<Self>, _> = rows.iter().map(|(_, row)| minicbor::decode(row)).collect();
+        patches.map_err(|_| StoreError::Inconsistent { what: "waiting patch" })
+    }
+}
+
+impl IngestService {
+    /// Among the first `limit` waiting patches, those whose whole view could be neither built nor fetched so far.
+    pub fn stalled_patches(&self, limit: usize) -> Result<Vec<WaitingPatch>, StoreError> {
+        let mut patches = WaitingPatch::read(&self.store, WAITING, "", limit)?;
+        patches.retain(|patch| patch.failure.is_some());
+        Ok(patches)
+    }
+}

@@ -1,0 +1,230 @@
+//! Turns received patches into whole views, from the stored base or else by asking (`protocol-spec/24-patches.md`).
+//!
+//! A small patch can stand for a very large view, so this runs apart from replication. Each log has a task, so that a slow origin
+//! delays only its own patches.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::{RequestError, RequestRejection, ViewRequest};
+use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use thiserror::Error;
+use tokio::sync::{Mutex, Notify, Semaphore};
+use tokio::task::{JoinSet, block_in_place};
+use zeroize::Zeroizing;
+
+use super::Replicator;
+use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch};
+
+const TICK: Duration = Duration::from_secs(1);
+const PATCHES_PER_READ: usize = 256;
+/// Whole views that are fetched at once. Each is held in memory.
+const DOWNLOADS_MAX: usize = 3;
+/// How long a base that is still in the inbox is waited for.
+const BASE_WAIT_S: u64 = 30;
+/// How long the earlier version is still served, unless the new one is known to be stricter.
+const GRACE_S: u64 = 600;
+/// The longest pause after an attempt that cost almost nothing, and after any other.
+const SHORT_PAUSE_S_MAX: u64 = 10;
+const LONG_PAUSE_S_MAX: u64 = 3_600;
+/// How long an origin that refuses is asked again.
+const REFUSED_S_MAX: u64 = 30 * 86_400;
+
+/// Why a patch keeps waiting. Operators read these texts.
+#[derive(Debug, Error)]
+enum AttemptError {
+    #[error("the earlier version is still being fetched")]
+    BasePending,
+    #[error("no hub that may send the whole version is connected")]
+    NotConnected,
+    #[error("other versions are being fetched first")]
+    Queued,
+    #[error("the request for the whole version was refused")]
+    Refused,
+    #[error("the request for the whole version failed: {0}")]
+    Request(RequestError),
+    #[error("the whole version cannot be admitted yet")]
+    Postponed,
+    #[error(transparent)]
+    Receive(#[from] ReceiveError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// What the tasks of all logs share.
+struct PatchExpander {
+    sync: Arc<Replicator>,
+    /// Held while a view is built and verified, which bounds memory.
+    turn: Mutex<()>,
+    downloads: Semaphore,
+}
+
+/// Works off waiting patches for as long as the node runs.
+pub(crate) async fn run(sync: Arc<Replicator>) {
+    let expander =
+        Arc::new(PatchExpander { sync: sync.clone(), turn: Mutex::new(()), downloads: Semaphore::new(DOWNLOADS_MAX) });
+    let mut workers = BTreeMap::<LogId, Arc<Notify>>::new();
+    let mut tasks = JoinSet::<()>::new();
+    // If a task panics, the supervisor starts all of them again.
+    while tasks.try_join_next().is_none() {
+        let _ = tokio::time::timeout(TICK, sync.ingest.patch_arrived.notified()).await;
+        let logs = block_in_place(|| WaitingPatch::logs(&sync.store));
+        for log in
+            logs.inspect_err(|error| tracing::error!(%error, "cannot read the waiting patches")).unwrap_or_default()
+        {
+            let wake = workers.entry(log).or_insert_with(|| {
+                let wake = Arc::new(Notify::new());
+                tasks.spawn(expander.clone().work(log, wake.clone()));
+                wake
+            });
+            wake.notify_one();
+        }
+    }
+}
+
+impl PatchExpander {
+    async fn work(self: Arc<Self>, log: LogId, wake: Arc<Notify>) {
+        loop {
+            wake.notified().await;
+            if let Err(error) = self.pass(&log).await {
+                tracing::error!(%log, %error, "cannot process the waiting patches");
+            }
+        }
+    }
+
+    /// Tries the patches that are due, in leaf order, so that one whole view completes the chain after it.
+    async fn pass(&self, log: &LogId) -> Result<(), StoreError> {
+        let sync = &*self.sync;
+        let mut advanced = BTreeSet::new();
+        let mut next = 0;
+        loop {
+            let page = block_in_place(|| WaitingPatch::of_log(&sync.store, log, next, PATCHES_PER_READ))?;
+            let Some(last) = page.last() else { return Ok(()) };
+            next = last.object.index.0 + 1;
+            for waiting in page {
+                let is_due = waiting.failure.as_ref().is_none_or(|failure| failure.next_try <= sync.log.now());
+                if !is_due && !advanced.contains(&waiting.object.uuid) {
+                    continue;
+                }
+                match self.attempt(&waiting).await {
+                    Ok(()) => {
+                        advanced.insert(waiting.object.uuid);
+                        block_in_place(|| waiting.remove(&sync.store))?;
+                    }
+                    Err(error) => block_in_place(|| record_failure(sync, waiting, &error))?,
+                }
+                // Lets a stopping node cancel the task.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    async fn attempt(&self, waiting: &WaitingPatch) -> Result<(), AttemptError> {
+        let sync = &*self.sync;
+        let ObjectRef { log, index, .. } = waiting.object;
+        let turn = self.turn.lock().await;
+        let Some(opened) = block_in_place(|| open(sync, waiting.object))? else { return Ok(()) };
+        if let Some(whole) = block_in_place(|| opened.expand(&sync.ingest))? {
+            return block_in_place(|| admit(sync, opened, whole));
+        }
+        drop(turn);
+        if waited(waiting, sync.log.now()) < BASE_WAIT_S
+            && block_in_place(|| sync.store.queues.inbox_entry(&log, opened.patch.base.index))?.is_some()
+        {
+            return Err(AttemptError::BasePending);
+        }
+        let _download = self.downloads.try_acquire().map_err(|_| AttemptError::Queued)?;
+        let request = ViewRequest { log, index, target: opened.patch.target };
+        let whole = fetch(sync, &request).await?;
+        let _turn = self.turn.lock().await;
+        block_in_place(|| admit(sync, opened, whole))
+    }
+}
+
+fn open(sync: &Replicator, object: ObjectRef) -> Result<Option<OpenedPatch>, ReceiveError> {
+    // The batch that queued the patch holds this lock until it has stored the envelope.
+    drop(sync.ingest.intake.lock());
+    if sync.store.queues.inbox_entry(&object.log, object.index)?.is_none() {
+        return Ok(None);
+    }
+    OpenedPatch::load(&sync.ingest, object)
+}
+
+fn admit(sync: &Replicator, opened: OpenedPatch, whole: Zeroizing<Vec<u8>>) -> Result<(), AttemptError> {
+    if opened.take(&sync.ingest, whole)? == IngestOutcome::Postponed { Err(AttemptError::Postponed) } else { Ok(()) }
+}
+
+/// Asks the origin. A restored origin asks every hub, because it may have lost the record of the recipients.
+async fn fetch(sync: &Replicator, request: &ViewRequest) -> Result<Zeroizing<Vec<u8>>, AttemptError> {
+    let origin = sync
+        .membership
+        .snapshot()
+        .roster
+        .hub_by_log(&request.log)
+        .filter(|hub| hub.status.in_standing())
+        .map(|hub| hub.id);
+    let origin = origin.ok_or(AttemptError::Refused)?;
+    let mut peers = sync.network.peers();
+    peers.retain(|peer| !peer.limited && (peer.hub == origin || origin == sync.me));
+    let mut failure = AttemptError::NotConnected;
+    for peer in peers {
+        failure = match sync.network.fetch_view(peer.hub, request).await {
+            Ok(whole) => return Ok(Zeroizing::new(whole)),
+            Err(RequestError::Refused(RequestRejection::NotAllowed)) => AttemptError::Refused,
+            Err(error) => AttemptError::Request(error),
+        };
+    }
+    Err(failure)
+}
+
+/// Seconds since the first failure.
+fn waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
+    waiting.failure.as_ref().map_or(0, |failure| now.0.saturating_sub(failure.since.0))
+}
+
+/// Hides the earlier version if that is due, and schedules the next attempt or gives up.
+fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptError) -> Result<(), StoreError> {
+    let ObjectRef { uuid, version, log, index } = waiting.object;
+    let now = sync.log.now();
+    let waited = waited(&waiting, now);
+    let is_overdue = waited >= GRACE_S;
+    let is_expired = waiting.marking.destroy_by.is_some_and(|time| time <= now);
+    let is_refused = matches!(error, AttemptError::Refused);
+    let origin: Option<HubId> = sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
+    let _intake = sync.ingest.intake.lock();
+    // A hub that merely claims another hub's UUID must not hide that object.
+    let served = sync.store.catalog.current(&uuid)?.live().filter(|record| Some(record.origin) == origin);
+    if let Some(earlier) = served.as_ref().filter(|record| record.origin != sync.me && record.object.version < version)
+    {
+        let is_stricter = !minicbor::decode::<Marking>(&earlier.marking)
+            .is_ok_and(|before| before.at_least_as_strict_as(&waiting.marking));
+        if is_stricter || is_overdue || is_expired {
+            tracing::warn!(object = uuid.hyphenated(), %error, "an object is not served until its newer version can be read");
+            sync.withdrawals.hide_outdated(earlier)?;
+        }
+    }
+    let is_superseded = served.is_some_and(|record| (record.object.version, record.object.index) > (version, index));
+    if is_expired || (is_superseded && (is_refused || is_overdue)) || (is_refused && waited >= REFUSED_S_MAX) {
+        tracing::info!(object = uuid.hyphenated(), %log, %index, %error, "giving up on a patch");
+        sync.store.queues.remove_inbox(&log, index)?;
+        return waiting.remove(&sync.store);
+    }
+    let pause_max = match error {
+        AttemptError::BasePending
+        | AttemptError::NotConnected
+        | AttemptError::Queued
+        | AttemptError::Request(RequestError::Refused(RequestRejection::Busy)) => SHORT_PAUSE_S_MAX,
+        _ if is_overdue => LONG_PAUSE_S_MAX,
+        _ => GRACE_S - waited,
+    };
+    let next_try = UnixSeconds(now.0 + waited.clamp(1, pause_max));
+    waiting.failure = Some(PatchFailure { since: UnixSeconds(now.0 - waited), next_try, reason: error.to_string() });
+    waiting.save(&sync.store)
+}

@@ -1,0 +1,202 @@
+//! AT publishes versions of one event, and EE receives them.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use cresset_interop::Formats;
+use cresset_network::{RequestRejection, ViewHandler, ViewRequest};
+use cresset_protocol::ids::HeaderDigest;
+use cresset_protocol::membership::chain::RosterFile;
+use cresset_protocol::membership::roster::{RosterBody, VersionRange};
+use cresset_protocol::object::patch::PatchTarget;
+use cresset_provenance::objects::ObjectRecord;
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use super::GRACE_S;
+use crate::startup::HubServices;
+use crate::startup::fixture::TestHub;
+use crate::withdrawal::Class;
+use crate::withdrawal::tests::{id, replicate, withdraw};
+
+/// Far below a whole view of the event.
+const PATCH_BYTES: u64 = 3_000;
+
+struct Pair {
+    at: TestHub,
+    ee: HubServices,
+}
+
+impl Pair {
+    /// Unless AT listens, EE gets envelopes only from [`replicate`], as from a relay while the origin is away.
+    async fn start(wire: u16, listen: Vec<SocketAddr>) -> Self {
+        let at = TestHub::start(|config| config.network.listen = listen).await;
+        let ee = at.start_peer("EE", Formats::default()).await;
+        let pair = Self { at, ee };
+        pair.set_wire(wire);
+        pair
+    }
+
+    fn set_wire(&self, wire: u16) {
+        let body = self.ee.log.membership.snapshot().roster.body().clone();
+        let predecessors = vec![self.ee.log.membership.snapshot().roster.digest()];
+        let mut next = RosterBody { versions: VersionRange { min: wire, max: wire }, predecessors, ..body };
+        next.version.0 += 1;
+        let file = self.at.signed_roster(&next);
+        self.at.adopt_roster(&file).unwrap();
+        self.ee.log.membership.accept(&RosterFile::from_bytes(&file).unwrap().rosters, self.ee.log.now()).unwrap();
+    }
+
+    /// Publishes an event that gains a first attribute with each version. `last` labels its last attribute.
+    /// Returns EE's envelope, and whether that is a patch.
+    async fn publish_with(&self, version: u64, last: &str, mut query: Value) -> (HeaderDigest, bool) {
+        let attribute = |n: u64| {
+            json!({ "uuid": format!("7d0c1b52-3f0e-4b8b-9d50-{n:012}"), "type": "domain", "category": "Network activity",
+                "to_ids": true, "value": format!("host-{n}.evil.example") })
+        };
+        let mut attributes: Vec<Value> = (0..150 + version).rev().map(attribute).collect();
+        attributes.last_mut().unwrap()["Tag"] = json!([{ "name": last }]);
+        let event = json!({ "Event": { "uuid": id(1).hyphenated(), "info": "Beacons", "timestamp": (10 * version).to_string(),
+            "distribution": "3", "published": true, "Tag": [{ "name": "tlp:green" }], "Attribute": attributes } });
+        query["hold_s"] = json!(0);
+        let origin = &self.at.services;
+        let query = serde_json::from_value(query).unwrap();
+        origin.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.unwrap();
+        until_served(origin, version).await;
+        let views = origin.catalog.views_of(&served(origin).unwrap()).unwrap();
+        let digest = views.iter().find(|view| view.hubs.contains(&self.ee.log.me)).unwrap().envelope.unwrap();
+        (digest, origin.log.store.envelopes.status(&digest).unwrap().unwrap().len < PATCH_BYTES)
+    }
+
+    async fn is_patch(&self, version: u64, last: &str) -> bool {
+        self.publish_with(version, last, json!({})).await.1
+    }
+
+    fn relay(&self) {
+        block_in_place(|| replicate(&self.at.services, &self.ee));
+    }
+
+    /// EE has version 1, never gets version 2, and gets version 3 as a patch.
+    async fn with_gap(last: &str) -> Self {
+        let pair = Self::start(3, Vec::new()).await;
+        let named = json!({ "to": "EE" });
+        pair.publish_with(1, "tlp:green", named.clone()).await;
+        let (missed, _) = pair.publish_with(2, last, named.clone()).await;
+        pair.ee.log.store.envelopes.erase_envelope(&missed).unwrap();
+        assert!(pair.publish_with(3, last, named).await.1);
+        pair.relay();
+        until(|| pair.stalled() == 1).await;
+        pair
+    }
+
+    fn stalled(&self) -> usize {
+        self.ee.ingest.stalled_patches(9).unwrap().len()
+    }
+}
+
+fn served(hub: &HubServices) -> Option<ObjectRecord> {
+    hub.catalog.current(&id(1)).unwrap().live()
+}
+
+async fn until(is_done: impl Fn() -> bool) {
+    let wait = async {
+        while !is_done() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+}
+
+async fn until_served(hub: &HubServices, version: u64) {
+    until(|| served(hub).is_some_and(|record| record.object.version.0 == 10 * version)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_is_a_patch_only_on_wire_3_and_while_its_chain_is_unbroken() {
+    let pair = Pair::start(2, Vec::new()).await;
+    assert!(!pair.is_patch(1, "tlp:green").await && !pair.is_patch(2, "tlp:green").await);
+    pair.set_wire(3);
+    assert!(pair.is_patch(3, "tlp:green").await && pair.is_patch(4, "tlp:green").await);
+    pair.relay();
+    until_served(&pair.ee, 4).await;
+
+    assert!(!pair.publish_with(5, "tlp:green", json!({ "lane": "urgent" })).await.1, "urgent");
+    assert!(!pair.is_patch(6, "PAP:RED").await, "stricter");
+    assert!(pair.is_patch(7, "PAP:RED").await);
+    pair.at.pass(6 * 86_400);
+    assert!(!pair.is_patch(8, "PAP:RED").await, "relays will drop the first view");
+    withdraw(&pair.at.services, 1, Class::Error);
+    assert!(!pair.is_patch(9, "PAP:RED").await, "withdrawn");
+    assert!(!pair.publish_with(10, "PAP:RED", json!({ "to": "EE", "only": true })).await.1, "another audience");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_erased_the_base_fetches_its_redacted_view_and_continues_the_chain() {
+    let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+    let pair = Pair::start(3, vec![address]).await;
+    assert!(!pair.is_patch(1, "tlp:red").await);
+    until_served(&pair.ee, 1).await;
+    pair.ee.log.store.objects.erase_object(&served(&pair.ee).unwrap().object).unwrap();
+    assert!(pair.is_patch(2, "tlp:red").await && pair.is_patch(3, "tlp:red").await);
+    until_served(&pair.ee, 3).await;
+    let payload = pair.ee.catalog.payload_if_readable(&served(&pair.ee).unwrap().object).unwrap().unwrap();
+    let text = String::from_utf8_lossy(&payload);
+    assert!(text.contains("host-152.") && !text.contains("host-0."));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_base_and_origin_the_earlier_version_is_hidden_until_a_whole_view_comes() {
+    let pair = Pair::with_gap("tlp:green").await;
+    assert!(served(&pair.ee).is_some());
+    pair.at.pass(GRACE_S);
+    until(|| served(&pair.ee).is_none()).await;
+    pair.publish_with(4, "tlp:green", json!({ "lane": "urgent" })).await;
+    pair.relay();
+    until_served(&pair.ee, 4).await;
+    until(|| {
+        pair.at.pass(1);
+        pair.stalled() == 0
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_patch_without_its_base_hides_the_earlier_version_at_once() {
+    let pair = Pair::with_gap("PAP:RED").await;
+    assert_eq!(pair.ee.log.store.catalog.object_records(&id(1)).unwrap().len(), 1);
+    assert!(served(&pair.ee).is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_view_goes_only_to_a_recipient_or_the_origin_and_not_after_a_withdrawal() {
+    let pair = Pair::start(3, Vec::new()).await;
+    for version in [1, 2] {
+        pair.publish_with(version, "tlp:red", json!({})).await;
+    }
+    pair.relay();
+    until_served(&pair.ee, 2).await;
+    let at = &pair.at.services;
+    let ee = &pair.ee;
+    let lu = at.log.membership.snapshot().roster.find("LU").unwrap().id;
+    let request_for = |holder: &HubServices| {
+        let payload = holder.catalog.payload_if_readable(&served(holder).unwrap().object).unwrap().unwrap();
+        ViewRequest { log: at.log.id, index: served(ee).unwrap().object.index, target: PatchTarget::of(&payload) }
+    };
+    let refused = Some(RequestRejection::NotAllowed);
+    let request = request_for(ee);
+    assert_eq!(at.publisher.whole_view(ee.log.me, &request).err(), None);
+    assert_eq!(at.publisher.whole_view(ee.log.me, &request_for(at)).err(), refused, "the unredacted copy");
+    assert_eq!(ee.publisher.whole_view(at.log.me, &request).err(), None);
+    assert_eq!(ee.publisher.whole_view(lu, &request).err(), refused, "only the origin releases");
+
+    pair.publish_with(3, "tlp:green", json!({ "to": "EE", "only": true })).await;
+    pair.relay();
+    let named = request_for(ee);
+    assert_eq!(at.publisher.whole_view(ee.log.me, &named).err(), None);
+    assert_eq!(at.publisher.whole_view(lu, &named).err(), refused, "not a recipient");
+
+    withdraw(at, 1, Class::Error);
+    pair.relay();
+    assert_eq!(at.publisher.whole_view(ee.log.me, &request).err(), refused);
+    assert_eq!(ee.publisher.whole_view(at.log.me, &request).err(), refused);
+}
