@@ -2,6 +2,8 @@
 //!
 //! Earlier views are not stored. Each follows from the local copy, its seed and the decision table of its release.
 
+use std::ops::RangeInclusive;
+
 use cresset_crypto::envelope::Payload;
 use cresset_interop::ParsedObject;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
@@ -23,8 +25,9 @@ use crate::log::erasures::version_at;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 
-/// Views up to this size are always sent whole: they travel inside an announcement, and a patch would save little.
-const WHOLE_BYTES_MAX: u64 = 16 << 10;
+/// Sizes of views that may be patched. A smaller one fits into an announcement. A larger one is streamed, whereas a patch needs
+/// both views in memory.
+const PATCHED_BYTES: RangeInclusive<u64> = (16 << 10)..=(48 << 20);
 /// An object's life is divided into periods of this length, and each begins with a whole view. Relays keep it a day longer.
 const CHAIN_SECONDS: u64 = 6 * 86_400;
 
@@ -41,7 +44,7 @@ pub(super) fn patch_for(
         && planned.plan.audit.situation.lane == Lane::Normal
         && planned.history.is_none()
         && planned.foreign.is_none();
-    if !is_allowed || payload.payload_bytes() <= WHOLE_BYTES_MAX {
+    if !is_allowed || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
         return None;
     }
     let base = find_base(service, &planned.parsed.object, &view.hubs);
