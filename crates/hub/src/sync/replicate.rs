@@ -107,7 +107,6 @@ impl ReplicationTask {
 
     async fn tick(&mut self) {
         tokio::task::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
-        self.sync.ingest.catalog.proven.tick();
         self.step(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
         self.status.send_modify(|status| status.lag = lag);

@@ -15,10 +15,6 @@ pub use self::VerifiedViewCache as Proven; // former name
 
 /// The number of cached digests, a few megabytes in total.
 const VIEWS_MAX: usize = 1 << 16;
-/// Views with at least this many units are cached in decoded form, because they are read several times after arrival.
-const KEPT_UNITS_MIN: usize = 10_000;
-/// Lifetime of a decoded view in calls of [`VerifiedViewCache::tick`]. This bounds how long erased content stays in memory.
-const KEPT_TICKS: u8 = 15;
 
 /// Digest of a PUBLISH record and its verified payload. Store it only encrypted: it lets anyone test a guess of the content.
 pub type ViewDigest = [u8; 32];
@@ -31,14 +27,6 @@ pub struct VerifiedViewCache(Mutex<ViewCacheState>);
 struct ViewCacheState {
     known: BTreeSet<[u8; 32]>,
     by_age: VecDeque<[u8; 32]>,
-    kept: Option<DecodedViewEntry>,
-}
-
-/// The most recently read large view, cached in decoded form.
-struct DecodedViewEntry {
-    digest: [u8; 32],
-    view: VerifiedView,
-    ticks: u8,
 }
 
 impl VerifiedViewCache {
@@ -68,14 +56,6 @@ impl VerifiedViewCache {
         recorded: impl FnOnce() -> Option<ViewDigest>,
     ) -> Result<VerifiedView, ReadError> {
         let source = || open().map_err(ReadError::Source);
-        if self.lock().kept.as_ref().is_some_and(|kept| kept.view.share() == share) {
-            let mut payload = PayloadHasher::new(source()?, share);
-            io::copy(&mut payload, &mut io::sink()).map_err(ReadError::Source)?;
-            let digest = payload.digest();
-            if let Some(kept) = self.lock().kept.as_ref().filter(|kept| kept.digest == digest) {
-                return Ok(kept.view.clone());
-            }
-        }
         // The digest covers the very bytes that were decoded, so a source that changes between passes gains nothing.
         let mut payload = PayloadHasher::new(source()?, share);
         match read_again(&mut payload, share) {
@@ -83,7 +63,7 @@ impl VerifiedViewCache {
                 let digest = payload.digest();
                 let is_remembered = self.lock().known.contains(&digest);
                 if is_remembered || recorded() == Some(digest) {
-                    self.remember_view(digest, &view);
+                    self.remember(digest);
                     return Ok(view);
                 }
             }
@@ -116,7 +96,7 @@ impl VerifiedViewCache {
         let mut payload = PayloadHasher::new(payload, share);
         let view = read(&mut payload, share)?;
         let digest = payload.digest();
-        self.remember_view(digest, &view);
+        self.remember(digest);
         Ok((view, digest))
     }
 
@@ -132,27 +112,13 @@ impl VerifiedViewCache {
             return None;
         }
         let digest = hashed.digest();
-        match (own.unit_count() >= KEPT_UNITS_MIN).then(|| own.as_read(share)).flatten() {
-            Some(view) => self.remember_view(digest, &view),
-            None => self.remember(digest),
-        }
+        self.remember(digest);
         Some(digest)
     }
 
-    /// Ages the cached decoded view. Call once per second.
-    pub fn tick(&self) {
-        self.lock().kept.take_if(|kept| {
-            kept.ticks += 1;
-            kept.ticks >= KEPT_TICKS
-        });
-    }
-
-    fn remember_view(&self, digest: [u8; 32], view: &VerifiedView) {
-        self.remember(digest);
-        if view.units().len() >= KEPT_UNITS_MIN {
-            self.lock().kept = Some(DecodedViewEntry { digest, view: view.clone(), ticks: 0 });
-        }
-    }
+    /// Does nothing.
+    #[deprecated(since = "0.4.0", note = "the cache holds no decoded view any more")]
+    pub fn tick(&self) {}
 
     fn remember(&self, digest: [u8; 32]) {
         let mut digests = self.lock();
@@ -298,23 +264,6 @@ mod tests {
         let mut forged = bytes.clone();
         forged[bytes.iter().rposition(|byte| *byte == b'x').unwrap()] = b'y';
         assert_eq!(after_restart(&forged, &strict), Err(ViewError::Root));
-    }
-
-    #[test]
-    fn a_large_view_is_kept_for_a_while_and_given_for_its_own_bytes_alone() {
-        let mut units = units();
-        let empty = Unit { attributes: Vec::new(), ..units.first().unwrap().into_owned() };
-        units.extend(vec![empty; KEPT_UNITS_MIN]);
-        let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let proven = VerifiedViewCache::default();
-        let share = share(&tree, Tlp::Red);
-        proven.note(&tree.full_view(), &share);
-        for view in [tree.full_view(), tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap()] {
-            assert!(proven.lock().kept.is_some());
-            assert_eq!(proven.verify(&view.to_bytes(), &share), verify(&view.to_bytes(), &share));
-        }
-        (0..KEPT_TICKS).for_each(|_| proven.tick());
-        assert!(proven.lock().kept.is_none());
     }
 
     #[test]

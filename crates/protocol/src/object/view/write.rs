@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use super::ViewError;
 use super::seeded::SeededPartBuilder;
 use super::wire::{
     FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, UnitOpening, ViewUnitRef,
     head,
 };
-use super::{VerifiedView, ViewError};
 use crate::codec::{VecWriter, encode};
 use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer};
 use crate::object::marking::Marking;
@@ -129,12 +129,6 @@ impl<'t> View<'t> {
     /// Whether the PUBLISH record names this object's Merkle root, with a marking at least as strict as every unit's.
     pub(in crate::object) fn is_published_by(&self, share: &PublishShare) -> bool {
         self.tree.is_published_by(share)
-    }
-
-    /// Converts a full view to a [`VerifiedView`] without encoding and parsing it.
-    pub(in crate::object) fn as_read(&self, share: &PublishShare) -> Option<VerifiedView> {
-        let full = Some(FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest });
-        self.is_full().then(|| VerifiedView { share: share.clone(), units: self.tree.units.clone(), full })
     }
 
     /// Writes the canonical bytes: the same each time.
