@@ -1,6 +1,7 @@
 //! Sorted rows in column families, in RocksDB or PostgreSQL. Nothing above this module depends on which.
 
 mod batch;
+mod chunk_rows;
 mod counts;
 mod damaged;
 mod embedded;
@@ -24,6 +25,7 @@ use crate::schema::{Cf, last_number};
 use options::CommitMode;
 
 pub(crate) use batch::{Batch, ChangePosition, next_number, next_numbers};
+pub(crate) use chunk_rows::ChunkUsage;
 use counts::Counters;
 pub use counts::StoreCounts;
 pub(crate) use damaged::{FileRepairOutcome, UnreadableRange, repair_db_files};
@@ -32,7 +34,7 @@ pub(crate) use held::{StoredBytes, owner};
 pub(crate) use lock::StoreLock;
 pub(crate) use moved::{MOVE_KEY, MigrationMarker};
 pub use options::StoreOptions;
-pub(crate) use pieces::{PIECE_BYTES, PieceWriter, PiecesGuard, PiecesId, PiecesRef};
+pub(crate) use pieces::{ChunkedId, PIECE_BYTES, PieceWriter, PiecesGuard, PiecesId, PiecesRef};
 pub use prefetch::Prefetch;
 pub(crate) use ranges::{KeyRange, Rows};
 pub use trouble::StorageProblem;
@@ -50,6 +52,8 @@ pub(crate) struct Db {
     commit: Mutex<()>,
     /// Serialises `write_apart`.
     apart: Mutex<()>,
+    /// Keeps chunks from being deleted while a new payload starts to use them.
+    chunk_usage: Mutex<()>,
     /// Called after a batch that adds to the change feed.
     pub(crate) change_listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Declared last, so that the lock is released after the database is closed.
@@ -85,6 +89,7 @@ impl Db {
             counters: Counters::default(),
             commit: Mutex::default(),
             apart: Mutex::default(),
+            chunk_usage: Mutex::default(),
             change_listener: OnceLock::new(),
             _lock: None,
         }

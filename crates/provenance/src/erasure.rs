@@ -30,6 +30,7 @@ mod piece_cipher;
 pub(crate) mod segments;
 
 pub(crate) use context::EncryptionContext;
+pub(crate) use dictionary::DICTIONARY;
 pub(crate) use piece_cipher::PieceCipher;
 pub use segments::DataKeyId;
 

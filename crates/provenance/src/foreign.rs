@@ -84,7 +84,7 @@ impl Store {
             }
             destroyed += self.settle_fates(fates)?;
         }
-        for cf in [Cf::Object, Cf::Payload] {
+        for cf in [Cf::Object, Cf::Payload, Cf::Chunk] {
             self.db.compact(cf, &[]);
         }
         // The tombstone of a posting has its keyed hash, and an ordinary compaction may move that file without rewriting it.

@@ -15,6 +15,7 @@
 
 pub mod backup;
 pub mod catalog;
+pub mod chunks;
 pub mod contacts;
 pub mod cursors;
 pub mod envelopes;

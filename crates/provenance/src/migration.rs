@@ -47,7 +47,7 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
                 rebuild::clear_feed(&mut batch);
                 batch.put(Cf::Meta, PLAINTEXT_KEY, []);
             }
-            // Versions 4, 5 and 7 only add row formats. Raising the version keeps older programs from opening the database.
+            // Versions 4, 5, 7 and 8 only add row formats. Raising the version keeps older programs from opening the database.
             _ => {}
         }
         batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());

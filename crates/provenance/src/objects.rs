@@ -4,6 +4,7 @@ mod handle;
 mod lost_copies;
 mod payload;
 mod payload_reader;
+mod view_writer;
 
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use minicbor::{Decode, Encode};
@@ -25,6 +26,7 @@ pub(crate) use handle::payload_context;
 pub(crate) use payload::EnvelopeKey;
 pub use payload::{NewPayload, PayloadWriter};
 pub use payload_reader::PayloadReader;
+pub use view_writer::ViewWriter;
 
 /// An object to be stored.
 #[derive(Debug)]

@@ -76,7 +76,7 @@ impl PreparedLeaf {
 
     /// Deletes the chunked large values of a leaf that will never be appended.
     pub(crate) fn let_go(&self, batch: &mut Batch<'_>) {
-        self.pieces().for_each(|pieces| batch.delete_pieces(&pieces.id));
+        self.pieces().for_each(|pieces| batch.release(pieces));
     }
 }
 

@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 
 /// Version of the layout on disk.
-pub const SCHEMA_VERSION: u32 = 7;
+pub const SCHEMA_VERSION: u32 = 8;
 /// Bytes of a digest that the leaf indexes hold.
 pub(crate) const DIGEST_PREFIX_BYTES: usize = 8;
 
@@ -64,6 +64,8 @@ column_families! {
     Large = "large";
     /// Id -> empty marker; (id, number) -> piece of a large value.
     Piece = "piece";
+    /// (0, uuid, id) -> rows that a chunked payload uses; (1, uuid, 0, id, number) -> its manifest and proof; (1, uuid, 1, chunk) -> chunk.
+    Chunk = "chunk";
     /// (received, uuid, version, log, index) -> nothing.
     ObjectByTime = "object_by_time";
     /// (0, object key) -> title and summary, encrypted at rest; (1, object key) -> index terms.
@@ -138,13 +140,14 @@ impl Cf {
                 | Self::Envelope
                 | Self::Payload
                 | Self::Large
+                | Self::Chunk
                 | Self::Piece
         )
     }
 
     /// Families that queries read at random. Their index and filter blocks stay in memory: each is larger than a shard of the cache.
     pub(crate) const fn is_queried(self) -> bool {
-        matches!(self, Self::Object | Self::Payload | Self::Summary | Self::Index | Self::Extract)
+        matches!(self, Self::Object | Self::Payload | Self::Chunk | Self::Summary | Self::Index | Self::Extract)
     }
 
     /// Families that are looked up by the first bytes of their keys. Filters over those let a scan skip most files.
@@ -191,6 +194,7 @@ impl Cf {
                 | Self::Envelope
                 | Self::Payload
                 | Self::Piece
+                | Self::Chunk
                 | Self::Document
                 | Self::Summary
                 | Self::Extract

@@ -1,4 +1,4 @@
-//! Cleans up large values stored in chunks (pieces): deletes orphaned chunks, and values with missing chunks.
+//! Cleans up large values stored in pieces or chunks: deletes orphaned rows, and values with missing rows.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,16 @@ use crate::schema::{Cf, prefix_end};
 use crate::store::Store;
 
 impl Store {
-    /// Deletes unreferenced pieces that a crash left behind. Must run before anything else uses the store.
+    /// Deletes unreferenced pieces and chunks that a crash left behind. Must run before anything else uses the store.
     pub(crate) fn sweep_pieces(&self) -> Result<()> {
         let mut stored = self.pieces_from(&[])?;
-        if stored.is_none() {
+        let mut chunked = self.db.chunked_payloads()?;
+        if stored.is_none() && chunked.is_empty() {
             return Ok(());
         }
         let named = self.all_named_pieces()?;
+        chunked.retain(|payload| !named.contains(&payload.id));
+        self.db.delete_chunked(&chunked)?;
         let mut batch = self.db.batch();
         while let Some(id) = stored {
             if !named.contains(&id) {
@@ -70,6 +73,9 @@ impl Store {
     }
 
     fn is_whole(&self, pieces: &PiecesRef) -> bool {
+        if let Some(payload) = pieces.chunked() {
+            return self.db.has_all_chunks(payload).unwrap_or(false);
+        }
         let is_there = |number| pieces.piece(&self.db, number).is_ok_and(|piece| piece.is_some());
         u32::try_from(pieces.count()).is_ok_and(|count| (0..count).all(is_there))
     }

@@ -1,43 +1,34 @@
 //! The stored form of a view (the parts of an object that a hub has): publication metadata (the share), then the streamed payload.
 
-use std::io::{self, BufRead, Cursor, Read, Write};
+use std::io::{self, BufRead, Cursor, Read};
 use std::sync::atomic::Ordering;
 
-use cresset_protocol::codec;
-use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::proven::{VerifiedViewCache, ViewDigest};
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView};
 use cresset_provenance::StoreError;
+use cresset_provenance::chunks::{FRONT_BYTES_MAX, parse_front};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
-use minicbor::{Decoder, Encoder};
 use thiserror::Error;
 
 use super::summary::{self, VerificationRecord};
 use super::{Catalog, CatalogSummary};
 use crate::error::ServiceError;
 
-const SHARE: u8 = 0;
-const PAYLOAD: u8 = 1;
-/// Maximum bytes before the payload: the publication metadata and three CBOR headers.
-const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
+pub(crate) use cresset_provenance::chunks::write_front;
+
 /// Views up to this size, some 30 attributes, are [`VerificationRecord::Small`] and are opened in batches.
 pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
 /// Verifying a shorter view costs less than fetching its summary.
 const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
-pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
-    let mut front = Vec::with_capacity(share.len() + 32);
-    let mut encoder = Encoder::new(&mut front);
-    let written = encoder.map(2).and_then(|e| e.u8(SHARE)?.bytes(share)?.u8(PAYLOAD)?.bytes_len(payload_bytes)?.ok());
-    written.expect("writing to a Vec cannot fail");
-    out.write_all(&front)
-}
-
 /// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
 pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
     let Some(mut stored) = catalog.store.objects.read_payload(object)? else { return Ok(None) };
     catalog.objects_opened.fetch_add(1, Ordering::Relaxed);
+    if let Some(chunked) = stored.chunked() {
+        return Ok(Some(chunked.open()?));
+    }
     let length = stored.len();
     let verified = (length >= RECORDED_BYTES_MIN).then(|| recorded(catalog, object)).flatten();
     let recorded = || match verified {
@@ -96,16 +87,6 @@ pub(crate) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read),
     let mut rest = Cursor::new(front);
     rest.set_position(start as u64);
     Ok((share, rest.chain(stored).take(length)))
-}
-
-/// Parses the start of a stored view into its publication metadata, the payload's offset and the payload's length.
-fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
-    let mut decoder = Decoder::new(front);
-    let is_map = decoder.map().ok()? == Some(2) && decoder.u8().ok()? == SHARE;
-    let share = decoder.bytes().ok().filter(|_| is_map)?;
-    let is_payload = decoder.u8().ok()? == PAYLOAD;
-    let (length, head) = codec::bytes_head(front.get(decoder.position()..)?).filter(|_| is_payload)?;
-    Some((share, decoder.position() + head, length))
 }
 
 /// Why a stored view cannot be opened.

@@ -23,7 +23,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
 use cresset_provenance::StoreError;
 use cresset_provenance::keys::AudienceKeyInfo;
-use cresset_provenance::large::{NewPayload, PayloadWriter};
+use cresset_provenance::large::NewPayload;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
@@ -280,7 +280,7 @@ fn verified(
         }
         _ => (payload.len(), Box::new(payload), key),
     };
-    let mut stored = ingest.store.objects.payload_writer(&name)?;
+    let mut stored = ingest.store.objects.view_writer(&name)?;
     stored_view::write_front(&opening.share, payload_bytes, &mut stored).map_err(StoreError::of_stream)?;
     let mut copied = CopyingReader { from: payload, to: &mut stored, tee, fault: None };
     let view = ingest.catalog.proven.read_new_digested(&mut copied, &share);
@@ -291,10 +291,7 @@ fn verified(
         Ok((view, digest)) => {
             let format_fault = checks::format_error(&ingest.catalog.formats, &view);
             let classified = checks::classification(&view);
-            let payload = match key {
-                Some(key) => stored.finish_with_envelope_key(&key, payload_bytes)?,
-                None => stored.finish()?,
-            };
+            let payload = stored.finish(view.units(), key.as_ref().map(|key| (key, payload_bytes)))?;
             let object = indexed(ingest, received, &view, payload, digest);
             let opened = OpenedView { view, object, opening, format_fault, classified, erased: ErasedValues::Absent };
             DecryptionOutcome::View(Box::new(opened))
@@ -354,7 +351,7 @@ fn unreadable(part: &str) -> DecryptionOutcome {
 /// Copies what is read, and keeps write errors apart from errors of the payload.
 struct CopyingReader<'w, R> {
     from: R,
-    to: &'w mut PayloadWriter,
+    to: &'w mut dyn Write,
     tee: &'w mut dyn Write,
     fault: Option<StoreError>,
 }

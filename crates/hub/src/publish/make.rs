@@ -328,22 +328,23 @@ fn own_object(
     indexed: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
 ) -> Result<NewObject, PublishError> {
     let strictest = object.strictest_marking();
-    let (share, full, verified) = match content {
+    let (share, full, units, verified) = match content {
         ViewSource::Tree(tree) => {
             let share = content.share(object, strictest.clone());
             let full = tree.full_view();
             let verified = service.catalog.proven.note_digested(&full, &share);
-            (share, OutgoingView::View(full), verified)
+            (share, OutgoingView::View(full), &object.units, verified)
         }
         ViewSource::Foreign(foreign) => (
             foreign.view.share().clone(),
             OutgoingView::Bytes(Cow::Borrowed(foreign.payload.as_slice())),
+            foreign.view.units(),
             Some(foreign.digest),
         ),
     };
     let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
     let full = full.within_limit()?;
-    let mut payload = service.store.objects.payload_writer(&name)?;
+    let mut payload = service.store.objects.view_writer(&name)?;
     let written = stored_view::write_front(&share.to_bytes(), full.payload_bytes(), &mut payload);
     written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
     let record = ObjectRecord {
@@ -361,7 +362,7 @@ fn own_object(
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
     };
-    let payload = payload.finish()?;
+    let payload = payload.finish(units, None)?;
     Ok(service.catalog.new_indexed_object(record, indexed()?, payload, verified))
 }
 

@@ -56,11 +56,11 @@ impl RedactedView {
     /// The object to store in place of the received copy with this record.
     pub(crate) fn to_object(&self, catalog: &Catalog, record: &ObjectRecord) -> Result<NewObject, StoreError> {
         let Self { payload, view } = self;
-        let mut stored = catalog.store.objects.payload_writer(&record.object)?;
+        let mut stored = catalog.store.objects.view_writer(&record.object)?;
         let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
         front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
         // No envelope matches this copy. `ownership::is_redacted_here` detects that by the missing header.
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
-        catalog.new_object(record, view.units(), stored.finish()?, None)
+        catalog.new_object(record, view.units(), stored.finish(view.units(), None)?, None)
     }
 }

@@ -8,7 +8,7 @@ use rocksdb::WriteBatch;
 
 use super::embedded::RocksBackend;
 use super::{Backend, CommitMode, Db};
-use crate::db::{PiecesGuard, PiecesId, PiecesRef};
+use crate::db::{ChunkedId, PiecesGuard, PiecesId, PiecesRef};
 use crate::error::{Result, StoreError};
 use crate::postgres::{Durability, PgTables, PostgresBatch};
 use crate::schema::{Cf, range_end};
@@ -20,6 +20,8 @@ pub(crate) struct Batch<'a> {
     /// Guards for the chunks (pieces) of large values that this batch's rows refer to.
     named: Vec<Arc<PiecesGuard>>,
     deletes_pieces: bool,
+    /// Chunked payloads to delete once the batch has removed the references to them.
+    released: Vec<ChunkedId>,
     /// The next free number of each counter that this batch has advanced.
     pub(super) counters: BTreeMap<&'static str, u64>,
     /// The last change feed entry that this batch adds.
@@ -57,6 +59,7 @@ impl Db {
             rows: 0,
             named: Vec::new(),
             deletes_pieces: false,
+            released: Vec::new(),
             counters: BTreeMap::new(),
             last_change: None,
             deleted_entries: BTreeSet::new(),
@@ -119,6 +122,14 @@ impl<'a> Batch<'a> {
         self.named.extend(pieces.loose.clone());
     }
 
+    /// Deletes a large value whose reference this batch removes.
+    pub(crate) fn release(&mut self, value: &PiecesRef) {
+        match value.chunked() {
+            Some(payload) => self.released.push(payload),
+            None => self.delete_pieces(&value.id),
+        }
+    }
+
     pub(crate) fn delete_pieces(&mut self, id: &PiecesId) {
         self.delete_from(Cf::Piece, id.as_ref(), id.as_ref());
         self.deletes_pieces = true;
@@ -151,7 +162,7 @@ impl<'a> Batch<'a> {
 
     fn write(self, commit: CommitMode) -> Result<()> {
         let bytes = self.bytes();
-        let Self { db, writes, rows, named, deletes_pieces, last_change, .. } = self;
+        let Self { db, writes, rows, named, deletes_pieces, released, last_change, .. } = self;
         let name_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
         let written = match writes {
             BackendBatch::Embedded(rocks, writes) => rocks.ensure_room(commit).and_then(|()| {
@@ -170,6 +181,9 @@ impl<'a> Batch<'a> {
         db.counters.wrote(rows, bytes);
         if last_change.is_some() {
             db.notify_change();
+        }
+        if let Err(error) = db.delete_chunked(&released) {
+            tracing::warn!(%error, "cannot delete unused chunks; they are removed at the next start");
         }
         if deletes_pieces {
             // Pieces are large, so reclaim their space at once. Compaction only reads the small table files.

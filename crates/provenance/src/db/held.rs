@@ -96,7 +96,7 @@ impl Batch<'_> {
         // A retried flush stores the same pieces again.
         let is_same = |former: &PiecesRef| matches!(held, StoredBytes::Pieces(pieces) if pieces.id == former.id);
         if let Some(former) = former.filter(|former| !is_same(former)) {
-            self.delete_pieces(&former.id);
+            self.release(&former);
         }
         Ok(())
     }
@@ -105,7 +105,7 @@ impl Batch<'_> {
     pub(crate) fn let_go(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<()> {
         if let Some(pieces) = self.db().named_pieces(cf, &key)? {
             self.delete(Cf::Large, large_key(cf, &key)?);
-            self.delete_pieces(&pieces.id);
+            self.release(&pieces);
         }
         self.delete(cf, key);
         Ok(())

@@ -116,8 +116,8 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     }
     // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
     family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
-    if cf == Cf::Piece {
-        // Writers of large values flush by themselves and the tables are small, so this family should never stall other writes.
+    if matches!(cf, Cf::Piece | Cf::Chunk) {
+        // Large values arrive in bursts, which should never stall the writes of other families.
         family.set_write_buffer_size(options.memtable_bytes);
         family.set_level_zero_slowdown_writes_trigger(PIECE_TABLES_MAX);
         family.set_level_zero_stop_writes_trigger(PIECE_TABLES_MAX);

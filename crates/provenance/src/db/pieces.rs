@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cresset_crypto::random_bytes;
+use cresset_protocol::ids::ObjectUuid;
 use minicbor::{Decode, Encode};
 
 use crate::db::Db;
@@ -43,7 +44,14 @@ impl AsRef<[u8]> for PiecesId {
     }
 }
 
-/// A reference to a value that is stored in pieces.
+/// Identifies a payload that is stored in chunks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChunkedId {
+    pub(crate) uuid: ObjectUuid,
+    pub(crate) id: PiecesId,
+}
+
+/// A reference to a value that is stored in pieces, or to a payload in chunks.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct PiecesRef {
@@ -52,12 +60,27 @@ pub(crate) struct PiecesRef {
     /// Length of the value in bytes, excluding encryption overhead.
     #[n(1)]
     pub(crate) len: u64,
+    /// The object whose chunks hold the value. It then has no pieces.
+    #[n(2)]
+    pub(crate) chunks_of: Option<ObjectUuid>,
     /// Deletes the pieces on drop, unless a row refers to them by then.
     #[cbor(skip)]
     pub(crate) loose: Option<Arc<PiecesGuard>>,
 }
 
 impl PiecesRef {
+    /// A new id for a payload in chunks.
+    pub(crate) fn for_chunks(db: &Arc<Db>, uuid: ObjectUuid, len: u64) -> Result<Self> {
+        let id = PiecesId::random()?;
+        let chunks_of = Some(uuid);
+        let guard = PiecesGuard { db: Arc::clone(db), id, chunks_of, is_deleted_on_drop: AtomicBool::new(true) };
+        Ok(Self { id, len, chunks_of, loose: Some(Arc::new(guard)) })
+    }
+
+    pub(crate) fn chunked(&self) -> Option<ChunkedId> {
+        self.chunks_of.map(|uuid| ChunkedId { uuid, id: self.id })
+    }
+
     pub(crate) const fn count(&self) -> u64 {
         self.len.div_ceil(PIECE_BYTES as u64)
     }
@@ -78,6 +101,7 @@ impl PiecesRef {
 pub(crate) struct PiecesGuard {
     db: Arc<Db>,
     id: PiecesId,
+    chunks_of: Option<ObjectUuid>,
     is_deleted_on_drop: AtomicBool,
 }
 
@@ -93,7 +117,11 @@ impl Drop for PiecesGuard {
         if !self.is_deleted_on_drop.load(Ordering::Relaxed) {
             return;
         }
-        if let Err(error) = self.db.write_unsynced(|batch| batch.delete_pieces(&self.id)) {
+        let deleted = match self.chunks_of {
+            Some(uuid) => self.db.delete_chunked(&[ChunkedId { uuid, id: self.id }]),
+            None => self.db.write_unsynced(|batch| batch.delete_pieces(&self.id)),
+        };
+        if let Err(error) = deleted {
             tracing::debug!(%error, "cannot delete unused chunks of a large value; they are removed at the next start");
         }
     }
@@ -112,13 +140,19 @@ pub(crate) struct PieceWriter {
     len: u64,
     /// Pieces since the last flush, with their numbers.
     waiting: Vec<(u32, Vec<u8>)>,
+    /// Nothing reaches the disk before this many bytes wait.
+    pub(crate) buffer_bytes: usize,
 }
 
 impl PieceWriter {
     pub(crate) fn new(db: &Arc<Db>) -> Result<Self> {
-        let loose =
-            PiecesGuard { db: Arc::clone(db), id: PiecesId::random()?, is_deleted_on_drop: AtomicBool::new(false) };
-        Ok(Self { loose: Arc::new(loose), count: 0, len: 0, waiting: Vec::new() })
+        let loose = PiecesGuard {
+            db: Arc::clone(db),
+            id: PiecesId::random()?,
+            chunks_of: None,
+            is_deleted_on_drop: AtomicBool::new(false),
+        };
+        Ok(Self { loose: Arc::new(loose), count: 0, len: 0, waiting: Vec::new(), buffer_bytes: FLUSH_BYTES })
     }
 
     /// Number of the next piece.
@@ -130,16 +164,8 @@ impl PieceWriter {
     pub(crate) fn put(&mut self, len: usize, stored: &[u8]) -> Result<()> {
         let next = self.count.checked_add(1).ok_or(StoreError::Inconsistent { what: "number of pieces" })?;
         // Flush first, so that on failure the piece is not written and the caller can retry.
-        if self.waiting.len() >= FLUSH_BYTES / PIECE_BYTES {
+        if self.waiting.iter().map(|(_, piece)| piece.len()).sum::<usize>() >= self.buffer_bytes {
             self.flush()?;
-        }
-        if self.count == 0 {
-            let PiecesGuard { db, id, is_deleted_on_drop } = &*self.loose;
-            let mut batch = db.batch();
-            is_deleted_on_drop.store(true, Ordering::Relaxed);
-            // This empty row lets start-up list the ids without reading any piece.
-            batch.put(Cf::Piece, id, []);
-            batch.commit_unlogged()?;
         }
         self.waiting.push((self.count, stored.to_vec()));
         self.count = next;
@@ -147,16 +173,32 @@ impl PieceWriter {
         Ok(())
     }
 
+    /// A piece that was written before, as it is stored.
+    pub(crate) fn get(&self, number: u32) -> Result<Option<Vec<u8>>> {
+        match self.waiting.iter().find(|(waiting, _)| *waiting == number) {
+            Some((_, stored)) => Ok(Some(stored.clone())),
+            None => self.loose.db.get(Cf::Piece, self.loose.id.piece(number)),
+        }
+    }
+
     /// Waits until every piece is on disk.
     pub(crate) fn finish(mut self) -> Result<PiecesRef> {
         self.flush()?;
-        Ok(PiecesRef { id: self.loose.id, len: self.len, loose: Some(self.loose) })
+        Ok(PiecesRef { id: self.loose.id, len: self.len, chunks_of: None, loose: Some(self.loose) })
     }
 
     fn flush(&mut self) -> Result<()> {
-        let PiecesGuard { db, id, .. } = &*self.loose;
+        let PiecesGuard { db, id, is_deleted_on_drop, .. } = &*self.loose;
+        if matches!(self.waiting.first(), Some((0, _))) {
+            let mut batch = db.batch();
+            is_deleted_on_drop.store(true, Ordering::Relaxed);
+            // This empty row lets start-up list the ids without reading any piece.
+            batch.put(Cf::Piece, id, []);
+            batch.commit_unlogged()?;
+        }
         db.write_apart(Cf::Piece, self.waiting.iter().map(|(number, stored)| (id.piece(*number), stored.as_slice())))?;
         self.waiting.clear();
+        self.buffer_bytes = FLUSH_BYTES;
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use super::{EnvelopeRetention, EnvelopeSourceLeaf, Envelopes, StatusRow};
 use crate::db::{Batch, Row, StoredBytes, decode_row};
 use crate::error::{Result, StoreError, if_readable};
-use crate::objects::payload_context;
+use crate::objects::{PayloadReader, payload_context};
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
 use crate::schema::{Cf, Key, LogNumber, last_number};
 
@@ -87,10 +87,10 @@ impl Envelopes {
         let object = ObjectRef { uuid: share.uuid, version: share.version, log, index: source.index };
         let row_key = self.logs.object_key(&object)?;
         let id = self.db.get_row::<ObjectRecord>(Cf::Object, &row_key)?.and_then(|record| record.data_key);
-        let Some((id, ciphertext)) = id.zip(self.db.get(Cf::Payload, &row_key)?) else { return Ok(None) };
+        let Some((id, ciphertext)) = id.zip(self.db.held(Cf::Payload, &row_key)?) else { return Ok(None) };
         let cipher = self.keys.data_keys()?.stored_piece_cipher(id, &payload_context(&object))?;
         let key = cipher.open_envelope_key(&source.key.sealed)?;
-        let stored = cipher.open_whole(ciphertext)?;
+        let stored = PayloadReader::open(&self.db, ciphertext, cipher)?.into_whole()?;
         let payload = stored.len().checked_sub(source.key.payload_bytes as usize).and_then(|start| stored.get(start..));
         Ok(payload.and_then(|payload| reencrypt(&header, &key, &opening, payload)))
     }

@@ -2,7 +2,7 @@
 //! of its fields only once, so it has little to refer back to without one.
 
 /// Part of the disk format: stored payloads need these exact bytes. New bytes may only be prepended.
-pub(super) const DICTIONARY: &[u8] = b"\
+pub(crate) const DICTIONARY: &[u8] = b"\
     \x82\x81dtypeh\"bundle\"\x82\x81dtypek\"indicator\"\x82\x81lspec_versione\"2.1\"\x82\x81gcreatedx\x1a\"202\x82\
     \x81hmodifiedx\x1a\"202\x82\x81ncreated_by_ref\x82\x81kdescription\x82\x81lpattern_typef\"stix\"\x82\x81opattern\
     _versione\"2.1\"\x82\x81gpattern\x82\x81jvalid_fromx\x1a\"202\x82\x81kvalid_untilx\x1a\"202\x82\x81jconfidence\

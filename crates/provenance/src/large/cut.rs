@@ -28,6 +28,11 @@ impl PieceSplitter {
         Ok(taken.len())
     }
 
+    /// The bytes that are in no piece yet.
+    pub(crate) fn buffered(&self) -> &[u8] {
+        &self.buffer
+    }
+
     /// Returns the last piece, or the whole value if it was never split.
     pub(crate) fn rest(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
         // More than one piece remains only if a write failed and was not retried.

@@ -1,16 +1,16 @@
 //! Compresses and encrypts payloads and documents for storage, long ones piece by piece.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 
 use cresset_crypto::envelope::ObjectKey;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::catalog::CatalogEntry;
-use crate::db::{PieceWriter, StoredBytes};
+use crate::db::{PIECE_BYTES, PieceWriter, PiecesRef, StoredBytes};
 use crate::erasure::{DataKey, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError};
-use crate::large::PieceSplitter;
+use crate::large::{MEMORY_BYTES_MAX, PieceSplitter};
 use crate::objects::{Objects, payload_context};
 use crate::record::ObjectRef;
 
@@ -39,6 +39,18 @@ impl NewPayload {
     #[must_use]
     pub fn with_entry(self, entry: CatalogEntry) -> Self {
         Self(self.0, Some(entry), self.2)
+    }
+
+    pub(super) fn in_chunks(key: DataKey, context: EncryptionContext, stored: PiecesRef) -> Self {
+        Self(PayloadContent::Encrypted { key, context, len: stored.len, held: StoredBytes::Pieces(stored) }, None, None)
+    }
+
+    /// Lets the envelope be recreated from the payload, if that fits in memory.
+    pub(super) fn with_envelope_key(mut self, sealed: Vec<u8>, payload_bytes: u64) -> Self {
+        if self.len() <= MEMORY_BYTES_MAX as u64 {
+            self.2 = u32::try_from(payload_bytes).ok().map(|payload_bytes| EnvelopeKey { payload_bytes, sealed });
+        }
+        self
     }
 
     pub(crate) fn take_entry(&mut self) -> Option<CatalogEntry> {
@@ -75,7 +87,7 @@ impl std::fmt::Debug for NewPayload {
     }
 }
 
-/// Encrypts a payload or document, keeping at most [`MEMORY_BYTES_MAX`](crate::large::MEMORY_BYTES_MAX) of it in memory.
+/// Encrypts a payload or document, keeping at most [`MEMORY_BYTES_MAX`] of it in memory.
 ///
 /// Convert [`io::Write`] errors with [`StoreError::of_stream`]. A failed write can be retried.
 pub struct PayloadWriter {
@@ -109,11 +121,38 @@ impl PayloadWriter {
     /// can then be recreated instead of stored. Large payloads keep their envelope, which is relayed in ranges.
     pub fn finish_with_envelope_key(self, key: &ObjectKey, payload_bytes: u64) -> Result<NewPayload> {
         let sealed = self.cipher.seal_envelope_key(key)?;
-        let mut payload = self.finish()?;
-        if matches!(payload.0, PayloadContent::Encrypted { held: StoredBytes::Whole(_), .. }) {
-            payload.2 = u32::try_from(payload_bytes).ok().map(|payload_bytes| EnvelopeKey { payload_bytes, sealed });
+        Ok(self.finish()?.with_envelope_key(sealed, payload_bytes))
+    }
+
+    /// Writes nothing to disk until the compressed pieces take `bytes`.
+    pub(super) fn buffering(mut self, bytes: usize) -> Self {
+        self.pieces.buffer_bytes = bytes;
+        self
+    }
+
+    /// Reads what was written so far.
+    pub(super) fn read_back(&self) -> impl Read {
+        WrittenPieces { writer: self, next: 0, piece: io::Cursor::default() }.chain(self.cutter.buffered())
+    }
+}
+
+/// The plaintext of the complete pieces of an unfinished payload.
+struct WrittenPieces<'w> {
+    writer: &'w PayloadWriter,
+    next: u32,
+    piece: io::Cursor<Zeroizing<Vec<u8>>>,
+}
+
+impl Read for WrittenPieces<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let PayloadWriter { pieces, cipher, .. } = self.writer;
+        if self.piece.position() == self.piece.get_ref().len() as u64 && self.next < pieces.count() {
+            let sealed = pieces.get(self.next).and_then(|sealed| sealed.ok_or(StoreError::PayloadLost));
+            let plain = sealed.and_then(|sealed| cipher.open(self.next, false, PIECE_BYTES, sealed));
+            self.piece = io::Cursor::new(plain.map_err(io::Error::other)?);
+            self.next += 1;
         }
-        Ok(payload)
+        self.piece.read(out)
     }
 }
 

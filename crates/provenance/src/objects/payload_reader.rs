@@ -6,7 +6,8 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 use crate::catalog::VersionDetails;
-use crate::db::{Db, PiecesRef, StoredBytes};
+use crate::chunks::ChunkedView;
+use crate::db::{Db, PIECE_BYTES, PiecesRef, StoredBytes};
 use crate::erasure::{DataKeyId, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError, if_readable};
 use crate::objects::{Objects, payload_context};
@@ -22,7 +23,22 @@ pub struct PayloadReader {
     /// The current piece.
     plain: Zeroizing<Vec<u8>>,
     read: usize,
-    following: Option<RemainingPieces>,
+    following: Option<Box<dyn Remaining + Send + Sync>>,
+}
+
+/// The part of a payload that is not decrypted yet.
+trait Remaining {
+    fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>>;
+
+    fn chunked(&self) -> Option<&ChunkedView> {
+        None
+    }
+}
+
+struct RemainingChunks {
+    view: ChunkedView,
+    /// Opened on first use, so that a key can be tested, and then destroyed, even if chunks are damaged.
+    payload: Option<Box<dyn Read + Send + Sync>>,
 }
 
 struct RemainingPieces {
@@ -43,10 +59,33 @@ impl PayloadReader {
         self.len == 0
     }
 
+    /// The view, if it is stored in chunks. Opening that is faster than parsing these bytes.
+    pub fn chunked(&self) -> Option<&ChunkedView> {
+        self.following.as_ref()?.chunked()
+    }
+
+    pub(crate) fn open(db: &Arc<Db>, held: StoredBytes, cipher: PieceCipher) -> Result<Self> {
+        match held {
+            StoredBytes::Whole(ciphertext) => {
+                let plain = cipher.open_whole(ciphertext)?;
+                Ok(Self { len: plain.len() as u64, plain, read: 0, following: None })
+            }
+            StoredBytes::Pieces(pieces) => match pieces.chunked() {
+                Some(id) => Ok(Self::in_chunks(ChunkedView::read(db, id, cipher)?, pieces.len)),
+                None => Self::in_pieces(Arc::clone(db), pieces, cipher),
+            },
+        }
+    }
+
+    fn in_chunks(view: ChunkedView, len: u64) -> Self {
+        let plain = Zeroizing::new(view.front().to_vec());
+        Self { len, plain, read: 0, following: Some(Box::new(RemainingChunks { view, payload: None })) }
+    }
+
     fn in_pieces(db: Arc<Db>, pieces: PiecesRef, cipher: PieceCipher) -> Result<Self> {
         let len = pieces.len;
-        let following = Some(RemainingPieces { db, pieces, cipher, next: 0 });
-        let mut reader = Self { len, plain: Zeroizing::default(), read: 0, following };
+        let following = Box::new(RemainingPieces { db, pieces, cipher, next: 0 });
+        let mut reader = Self { len, plain: Zeroizing::default(), read: 0, following: Some(following) };
         // Decrypt the first piece now, to detect a wrong key early.
         reader.here()?;
         Ok(reader)
@@ -89,7 +128,21 @@ impl PayloadReader {
     }
 }
 
-impl RemainingPieces {
+impl Remaining for RemainingChunks {
+    fn chunked(&self) -> Option<&ChunkedView> {
+        Some(&self.view)
+    }
+
+    fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
+        let payload = self.payload.take().map_or_else(|| self.view.payload(), Ok)?;
+        let mut piece = Read::take(self.payload.insert(payload), PIECE_BYTES as u64);
+        let mut plain = Zeroizing::new(Vec::with_capacity(PIECE_BYTES));
+        let read = piece.read_to_end(&mut plain).map_err(StoreError::of_stream)?;
+        Ok((read > 0).then_some(plain))
+    }
+}
+
+impl Remaining for RemainingPieces {
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let number = self.next;
         let count = self.pieces.count();
@@ -182,13 +235,6 @@ impl Objects {
         context: &EncryptionContext,
         held: StoredBytes,
     ) -> Result<PayloadReader> {
-        let cipher = self.keys.data_keys()?.stored_piece_cipher(id, context)?;
-        match held {
-            StoredBytes::Whole(ciphertext) => {
-                let plain = cipher.open_whole(ciphertext)?;
-                Ok(PayloadReader { len: plain.len() as u64, plain, read: 0, following: None })
-            }
-            StoredBytes::Pieces(pieces) => PayloadReader::in_pieces(Arc::clone(&self.db), pieces, cipher),
-        }
+        PayloadReader::open(&self.db, held, self.keys.data_keys()?.stored_piece_cipher(id, context)?)
     }
 }

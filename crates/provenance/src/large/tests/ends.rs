@@ -10,7 +10,7 @@ fn what_nobody_takes_in_is_gone_with_its_handle() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let mut spool = store.envelopes.spool().unwrap();
-    spool.write_all(&bytes(1, LARGE)).unwrap();
+    spool.write_all(&bytes(1, 4 * LARGE)).unwrap();
     assert!(piece_rows(&store) > 0);
     drop(spool);
     drop(spooled(&store, &bytes(1, LARGE)));

@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 
 use super::*;
 use crate::StoreOptions;
+use crate::chunks::tests::{assert_edition, put_edition};
 use crate::db::Db;
 use crate::transfer::{EmbeddedStorePaths, MigrateError, MigrationPhase, to_embedded, to_postgres};
 
@@ -29,7 +30,7 @@ fn large() -> Vec<u8> {
     (0..1_500_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect()
 }
 
-/// Checks what the stages before have left, then adds an object and 200 leaves, and moves the fence.
+/// Checks what the stages before have left, then adds an object, a patched version and 200 leaves, and moves the fence.
 fn check_and_extend(store: &Store, dir: &Path, stage: u64) {
     let value = |stage| FenceValue {
         generation: 1,
@@ -46,6 +47,8 @@ fn check_and_extend(store: &Store, dir: &Path, stage: u64) {
     let leaves = Vec::from_iter((stage * 200..(stage + 1) * 200).map(leaf));
     store.logs.commit_mirror(&LOG, LeafIndex(stage * 200), &leaves, None, &[]).unwrap();
     put(store, stage).unwrap();
+    put_edition(store, stage);
+    (0..=stage).for_each(|version| assert_edition(store, version));
 }
 
 #[test]

@@ -1,0 +1,109 @@
+//! The manifest of a chunked version: where its units are, and their keys.
+
+use std::ops::Range;
+
+use minicbor::{Decode, Encode};
+
+use super::segment::Segment;
+use super::templates::TemplateTable;
+use crate::db::PIECE_BYTES;
+use crate::error::{Result, StoreError};
+
+/// Identifies a chunk among those of one object. It never changes, and is not secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ChunkId(pub u64);
+
+/// Units that are consecutive both in a view and in a chunk.
+pub(super) struct UnitRange {
+    pub(super) chunk: ChunkId,
+    /// Of the first unit in the chunk.
+    pub(super) offset: usize,
+    /// In the view.
+    pub(super) positions: Range<usize>,
+    pub(super) is_container: bool,
+}
+
+/// Where the units of a version are stored.
+pub struct ChunkLayout(Vec<(Location, UnitRange)>);
+
+impl ChunkLayout {
+    /// The chunk of the unit at a position of the view.
+    pub fn chunk_of(&self, position: usize) -> Option<ChunkId> {
+        let number = self.0.partition_point(|(_, range)| range.positions.end <= position);
+        self.0.get(number).map(|(_, range)| range.chunk)
+    }
+}
+
+/// The place of a unit: an index into [`Manifest::segments`], and the unit's number in that segment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Location {
+    pub(super) segment: usize,
+    pub(super) leaf: usize,
+}
+
+impl Location {
+    pub(super) const fn after(self, units: usize) -> Self {
+        Self { leaf: self.leaf + units, ..self }
+    }
+}
+
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Manifest {
+    /// The stored bytes before the view's payload.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub(super) front: Vec<u8>,
+    #[n(1)]
+    pub(super) proof_bytes: usize,
+    #[n(2)]
+    pub(super) is_full: bool,
+    /// The last one is this version's own, and may be empty.
+    #[n(3)]
+    pub(super) segments: Vec<Segment>,
+    /// Segment, first leaf and length of each run of units, in the order of the view.
+    #[n(4)]
+    pub(super) runs: Vec<(usize, usize, usize)>,
+    #[n(5)]
+    pub(super) templates: TemplateTable,
+    /// Bytes of dropped units and earlier manifests since the object was last written whole.
+    #[n(6)]
+    pub(super) overhead: usize,
+}
+
+impl Manifest {
+    pub(super) fn segment(&self, location: Location) -> Result<&Segment> {
+        self.segments.get(location.segment).ok_or(StoreError::PayloadLost)
+    }
+
+    pub(super) const fn proof_pieces(&self) -> u32 {
+        self.proof_bytes.div_ceil(PIECE_BYTES) as u32
+    }
+
+    /// The runs, cut at the borders of chunks, each with the location of its first unit.
+    pub(super) fn ranges(&self) -> Vec<(Location, UnitRange)> {
+        let mut ranges = Vec::with_capacity(self.runs.len());
+        let mut position = 0;
+        for &(number, first, len) in &self.runs {
+            let Some(segment) = self.segments.get(number) else { continue };
+            let mut leaf = first;
+            while leaf < first + len {
+                let (chunk, leaves) = segment.chunk_at(leaf);
+                let count = leaves.end.min(first + len) - leaf;
+                let range = UnitRange {
+                    chunk: ChunkId(chunk),
+                    offset: leaf - leaves.start,
+                    positions: position..position + count,
+                    is_container: leaf < segment.container_units,
+                };
+                ranges.push((Location { segment: number, leaf }, range));
+                leaf += count;
+                position += count;
+            }
+        }
+        ranges
+    }
+
+    pub(super) fn layout(&self) -> ChunkLayout {
+        ChunkLayout(self.ranges())
+    }
+}

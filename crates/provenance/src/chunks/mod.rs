@@ -1,0 +1,24 @@
+//! Stores large views in immutable chunks, which the versions of an object share (`protocol-spec/08-storage.md`, 8.14).
+//!
+//! The units that a version adds form a *segment*: chunks in which each unit is encrypted under its own key. The version's *manifest*,
+//! encrypted under its data key, lists ranges of its own and earlier segments, and holds the keys of exactly those units.
+//! Destroying the data key therefore erases every unit that no other version has, and nothing has to be copied.
+
+mod elements;
+mod front;
+mod key_tree;
+mod manifest;
+mod plan;
+mod reader;
+mod segment;
+mod templates;
+mod writer;
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use elements::element_path;
+pub use front::{FRONT_BYTES_MAX, parse_front, write_front};
+pub use manifest::{ChunkId, ChunkLayout};
+pub use reader::ChunkedView;
+pub(crate) use writer::{UNITS_MIN, ViewSurvey};

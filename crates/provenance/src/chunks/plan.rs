@@ -1,0 +1,156 @@
+//! Decides which units a new version shares with its base, and in which chunks the others go.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::hash::sha256;
+use cresset_protocol::object::diff::{Step, diff};
+
+use super::elements::Element;
+use super::manifest::{Location, Manifest};
+use super::reader::{ChunkedView, StoredUnit};
+use super::segment::Segment;
+use crate::db::ChunkedId;
+use crate::error::Result;
+
+/// A chunk takes elements up to these limits. A larger element has a chunk of its own.
+const CHUNK_UNITS_MAX: usize = 128;
+const CHUNK_BYTES_MAX: usize = 256 << 10;
+
+/// A unit of the new version.
+pub(super) struct UnitSummary {
+    pub(super) digest: [u8; 32],
+    pub(super) len: usize,
+    /// Its shape, if it may use the template of that shape.
+    pub(super) shape: Option<u64>,
+}
+
+/// A unit that has to be written.
+pub(super) struct NewUnit {
+    pub(super) location: Location,
+    /// As in `UnitRecord`.
+    pub(super) element_units: usize,
+}
+
+/// The default shares nothing.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) manifest: Manifest,
+    pub(super) base: Option<ChunkedId>,
+    /// By position in the view.
+    locations: BTreeMap<usize, Location>,
+}
+
+impl Plan {
+    /// Shares the elements that `base` has too, unless writing the version whole is cheaper by now.
+    pub(super) fn patch(base: &ChunkedView, units: &[UnitSummary], elements: &[Element]) -> Result<Self> {
+        let read = base.units(base.manifest.ranges()).map(|unit| unit.map(|(unit, bytes)| (unit, sha256(&[&bytes]))));
+        let (stored, digests): (Vec<StoredUnit>, Vec<[u8; 32]>) = read.collect::<Result<_>>()?;
+        let mut equal: Vec<Option<&StoredUnit>> = Vec::with_capacity(units.len());
+        for step in diff(digests, units.iter().map(|unit| unit.digest)) {
+            match step {
+                Step::Copy(positions) => equal.extend(positions.map(|position| stored.get(position))),
+                Step::Insert(positions) => equal.extend(positions.map(|_| None)),
+            }
+        }
+        let shared = Vec::from_iter(elements.iter().filter_map(|element| unchanged(element, &equal)).flatten());
+
+        // Dropped units keep their space and lengthen every later manifest. Starting again once that has cost as much as a copy
+        // keeps both disk use and bytes written within a constant factor of the change.
+        let shared_bytes: usize = shared.iter().map(|(_, unit)| unit.stored_bytes).sum();
+        let base_bytes: usize = stored.iter().map(|unit| unit.stored_bytes).sum();
+        let overhead = base.manifest.overhead + base.manifest_bytes + base_bytes.saturating_sub(shared_bytes);
+        if overhead >= shared_bytes {
+            return Ok(Self::default());
+        }
+        let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
+        let templates = base.manifest.templates.only(|number| used.contains(&number));
+        let manifest = Manifest { templates, overhead, ..Manifest::default() };
+        let mut plan = Self { manifest, base: Some(base.id), locations: BTreeMap::new() };
+        plan.inherit(&base.manifest, shared)?;
+        Ok(plan)
+    }
+
+    /// Takes over the segments of the shared units, with no other unit's key.
+    fn inherit(&mut self, base: &Manifest, mut shared: Vec<(usize, &StoredUnit)>) -> Result<()> {
+        shared.sort_by_key(|(_, unit)| unit.location.segment);
+        for units in shared.chunk_by(|(_, a), (_, b)| a.location.segment == b.location.segment) {
+            let Some((_, first)) = units.first() else { continue };
+            let segment = base.segment(first.location)?;
+            let mut kept = vec![false; segment.units()];
+            for (position, unit) in units {
+                if let Some(is_kept) = kept.get_mut(unit.location.leaf) {
+                    *is_kept = true;
+                }
+                self.locations.insert(*position, Location { segment: self.manifest.segments.len(), ..unit.location });
+            }
+            self.manifest.segments.push(segment.only(&kept));
+        }
+        Ok(())
+    }
+
+    /// Places the other elements in a new segment, and completes the runs. Returns their units by position.
+    pub(super) fn place_rest(
+        &mut self,
+        units: &[UnitSummary],
+        elements: &[Element],
+    ) -> Result<BTreeMap<usize, NewUnit>> {
+        let is_new =
+            |element: &&Element| element.positions.iter().all(|position| !self.locations.contains_key(position));
+        let (container, others): (Vec<&Element>, Vec<&Element>) =
+            elements.iter().filter(is_new).partition(|element| element.is_container);
+        let mut ends = Vec::new();
+        cut_chunks(&container, units, &mut ends);
+        let container_units = ends.last().copied().unwrap_or(0);
+        cut_chunks(&others, units, &mut ends);
+
+        let mut new = BTreeMap::new();
+        for element in container.into_iter().chain(others) {
+            let mut element_units = element.positions.len();
+            for position in &element.positions {
+                let location = Location { segment: self.manifest.segments.len(), leaf: new.len() };
+                self.locations.insert(*position, location);
+                new.insert(*position, NewUnit { location, element_units: std::mem::take(&mut element_units) });
+            }
+        }
+        self.manifest.segments.push(Segment::new(ends, container_units)?);
+        let locations = Vec::from_iter(self.locations.values().copied());
+        for run in locations.chunk_by(|a, b| a.after(1) == *b) {
+            self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
+        }
+        Ok(new)
+    }
+}
+
+/// The position and stored copy of each unit of an element, if the base has exactly this element.
+fn unchanged<'u>(element: &Element, equal: &[Option<&'u StoredUnit>]) -> Option<Vec<(usize, &'u StoredUnit)>> {
+    let units = element.positions.iter().map(|position| Some((*position, (*equal.get(*position)?)?)));
+    let units: Vec<(usize, &StoredUnit)> = units.collect::<Option<_>>()?;
+    let first = units.first()?.1;
+    let is_in_order = units.iter().enumerate().all(|(number, (_, unit))| unit.location == first.location.after(number));
+    (is_in_order && first.element_units == units.len()).then_some(units)
+}
+
+/// Appends chunks for `elements` to `ends`.
+fn cut_chunks(elements: &[&Element], units: &[UnitSummary], ends: &mut Vec<usize>) {
+    let mut end = ends.last().copied().unwrap_or(0);
+    let mut count = 0;
+    let mut bytes = 0;
+    for element in elements {
+        let len = element_bytes(element, units);
+        if count > 0 && (count + element.positions.len() > CHUNK_UNITS_MAX || bytes + len > CHUNK_BYTES_MAX) {
+            ends.push(end);
+            count = 0;
+            bytes = 0;
+        }
+        end += element.positions.len();
+        count += element.positions.len();
+        bytes += len;
+    }
+    if count > 0 {
+        ends.push(end);
+    }
+}
+
+pub(super) fn element_bytes(element: &Element, units: &[UnitSummary]) -> usize {
+    element.positions.iter().filter_map(|position| units.get(*position)).map(|unit| unit.len).sum()
+}

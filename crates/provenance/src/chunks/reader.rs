@@ -1,0 +1,192 @@
+//! Reads a chunked version, whole or in part.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::object::view::parts::{ViewProof, decode_unit, join};
+use zeroize::Zeroizing;
+
+use super::front::parse_front;
+use super::manifest::{ChunkId, ChunkLayout, Location, Manifest, UnitRange};
+use super::segment::{UnitRecord, damaged};
+use crate::db::{ChunkedId, Db, PIECE_BYTES};
+use crate::erasure::PieceCipher;
+use crate::error::{Result, StoreError};
+use crate::schema::Cf;
+
+/// Chunks in one read, which on PostgreSQL is one round trip.
+const BATCH_CHUNKS: usize = 16;
+
+/// A stored view of which only the manifest has been read. It was verified before it was stored, so reading it hashes nothing.
+///
+/// Reads fail with [`StoreError::PayloadLost`] if a chunk is damaged, or if the version was erased meanwhile.
+pub struct ChunkedView {
+    db: Arc<Db>,
+    cipher: PieceCipher,
+    pub(super) id: ChunkedId,
+    pub(super) manifest: Arc<Manifest>,
+    /// The stored size of the manifest.
+    pub(super) manifest_bytes: usize,
+}
+
+impl ChunkedView {
+    pub(crate) fn read(db: &Arc<Db>, id: ChunkedId, cipher: PieceCipher) -> Result<Self> {
+        let sealed = db.get(Cf::Chunk, id.own_key(0))?.ok_or(StoreError::PayloadLost)?;
+        let manifest_bytes = sealed.len();
+        let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(damaged)?;
+        Ok(Self { db: Arc::clone(db), cipher, id, manifest: Arc::new(manifest), manifest_bytes })
+    }
+
+    /// Where the units are stored.
+    pub fn layout(&self) -> ChunkLayout {
+        self.manifest.layout()
+    }
+
+    /// The whole view, exactly as it was verified.
+    pub fn open(&self) -> Result<VerifiedView> {
+        // A decoded view keeps nothing of a redacted copy's proof, which can be larger than its units.
+        let proof = self.manifest.is_full.then(|| self.proof()).transpose()?;
+        Ok(VerifiedView::from_authenticated(self.share()?, self.decode(self.manifest.ranges())?, proof.as_ref()))
+    }
+
+    /// The container and this version's units in `chunks`, with the position of each in the whole view. Unknown ids are ignored.
+    pub fn open_chunks(&self, chunks: &[ChunkId]) -> Result<(VerifiedView, Vec<usize>)> {
+        let chunks = BTreeSet::from_iter(chunks.iter().copied());
+        let mut ranges = self.manifest.ranges();
+        ranges.retain(|(_, range)| range.is_container || chunks.contains(&range.chunk));
+        let positions = ranges.iter().flat_map(|(_, range)| range.positions.clone()).collect();
+        Ok((VerifiedView::from_authenticated(self.share()?, self.decode(ranges)?, None), positions))
+    }
+
+    /// The stored bytes before the payload.
+    pub(crate) fn front(&self) -> &[u8] {
+        &self.manifest.front
+    }
+
+    /// The payload, byte for byte as it was written.
+    pub(crate) fn payload(&self) -> Result<Box<dyn Read + Send + Sync>> {
+        let units = self.units(self.manifest.ranges());
+        Ok(Box::new(join(self.proof()?, units.map(|unit| unit.map(|(_, bytes)| bytes).map_err(io::Error::other)))))
+    }
+
+    pub(super) fn units(&self, ranges: Vec<(Location, UnitRange)>) -> UnitReader {
+        let mut last_use = HashMap::new();
+        let mut unread = VecDeque::new();
+        for (number, (location, range)) in ranges.iter().enumerate() {
+            if last_use.insert(range.chunk, number).is_none() {
+                unread.push_back((*location, range.chunk));
+            }
+        }
+        UnitReader {
+            db: Arc::clone(&self.db),
+            id: self.id,
+            manifest: Arc::clone(&self.manifest),
+            ranges: ranges.into_iter().enumerate(),
+            last_use,
+            unread,
+            loaded: HashMap::new(),
+            ready: VecDeque::new(),
+        }
+    }
+
+    fn decode(&self, ranges: Vec<(Location, UnitRange)>) -> Result<Units> {
+        let mut units = Units::default();
+        for unit in self.units(ranges) {
+            units.push(decode_unit(&unit?.1).map_err(damaged)?);
+        }
+        Ok(units)
+    }
+
+    fn share(&self) -> Result<PublishShare> {
+        let (share, ..) = parse_front(self.front()).ok_or(StoreError::PayloadLost)?;
+        PublishShare::from_bytes(share).map_err(damaged)
+    }
+
+    fn proof(&self) -> Result<ViewProof> {
+        let pieces = self.manifest.proof_pieces();
+        let mut proof = Zeroizing::new(Vec::with_capacity(self.manifest.proof_bytes));
+        for number in 1..=pieces {
+            let sealed = self.db.get(Cf::Chunk, self.id.own_key(number))?.ok_or(StoreError::PayloadLost)?;
+            let len = PIECE_BYTES.min(self.manifest.proof_bytes.saturating_sub(proof.len()));
+            proof.extend_from_slice(&self.cipher.open(number, number == pieces, len, sealed)?);
+        }
+        ViewProof::from_bytes(&proof).map_err(damaged)
+    }
+}
+
+/// How a unit is stored.
+pub(super) struct StoredUnit {
+    pub(super) location: Location,
+    /// As in [`UnitRecord`].
+    pub(super) element_units: usize,
+    pub(super) template: Option<usize>,
+    pub(super) stored_bytes: usize,
+}
+
+/// Yields the encoded units of some ranges. Reads each chunk once, and keeps it until its last range.
+pub(super) struct UnitReader {
+    db: Arc<Db>,
+    id: ChunkedId,
+    manifest: Arc<Manifest>,
+    ranges: std::iter::Enumerate<std::vec::IntoIter<(Location, UnitRange)>>,
+    last_use: HashMap<ChunkId, usize>,
+    /// In the order of first use.
+    unread: VecDeque<(Location, ChunkId)>,
+    loaded: HashMap<ChunkId, Vec<UnitRecord>>,
+    ready: VecDeque<(StoredUnit, Vec<u8>)>,
+}
+
+impl UnitReader {
+    fn load_batch(&mut self) -> Result<()> {
+        let count = BATCH_CHUNKS.min(self.unread.len());
+        let batch = Vec::from_iter(self.unread.drain(..count));
+        let keys = Vec::from_iter(batch.iter().map(|(_, chunk)| self.id.chunk_key(chunk.0)));
+        for ((location, chunk), row) in batch.into_iter().zip(self.db.get_many(Cf::Chunk, &keys)?) {
+            let records = self.manifest.segment(location)?.open(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
+            self.loaded.insert(chunk, records);
+        }
+        Ok(())
+    }
+
+    fn decrypt(&mut self, first: Location, range: &UnitRange) -> Result<()> {
+        if !self.loaded.contains_key(&range.chunk) {
+            self.load_batch()?;
+        }
+        let count = range.positions.len();
+        let offset = range.offset;
+        let records = self.loaded.get(&range.chunk).and_then(|records| records.get(offset..offset + count));
+        let keys = self.manifest.segment(first)?.unit_keys.keys(first.leaf..first.leaf + count);
+        let (records, keys) = records.zip(keys).ok_or(StoreError::PayloadLost)?;
+        for (number, (record, key)) in records.iter().zip(&keys).enumerate() {
+            let stored = StoredUnit {
+                location: first.after(number),
+                element_units: record.element_units,
+                template: record.template,
+                stored_bytes: record.bytes.len(),
+            };
+            self.ready.push_back((stored, record.open(key, &self.manifest.templates)?));
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for UnitReader {
+    type Item = Result<(StoredUnit, Vec<u8>)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.ready.is_empty() {
+            let (number, (first, range)) = self.ranges.next()?;
+            if let Err(error) = self.decrypt(first, &range) {
+                return Some(Err(error));
+            }
+            if self.last_use.get(&range.chunk) == Some(&number) {
+                self.loaded.remove(&range.chunk);
+            }
+        }
+        self.ready.pop_front().map(Ok)
+    }
+}

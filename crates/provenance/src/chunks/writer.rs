@@ -1,0 +1,168 @@
+//! Writes a view in chunks. The first pass over its bytes surveys the units, and the second one stores those that are new.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use cresset_protocol::codec;
+use cresset_protocol::hash::sha256;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::ReadError;
+use cresset_protocol::object::view::parts::split;
+use zeroize::Zeroizing;
+
+use super::elements::{Element, ElementGrouper};
+use super::front::{FRONT_BYTES_MAX, parse_front};
+use super::manifest::Manifest;
+use super::plan::{NewUnit, Plan, UnitSummary, element_bytes};
+use super::reader::ChunkedView;
+use super::segment::UnitRecord;
+use super::templates::{TemplateBuilder, shape};
+use crate::db::{Batch, ChunkUsage, ChunkedId, Db, PIECE_BYTES, PiecesRef};
+use crate::erasure::PieceCipher;
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, Key};
+
+/// A view with fewer units is stored as one value.
+pub(crate) const UNITS_MIN: usize = 256;
+/// So is a view with a larger element, because a chunk is one row.
+const ELEMENT_BYTES_MAX: usize = 16 << 20;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// What the first pass learns about a view.
+pub(crate) struct ViewSurvey {
+    front: Vec<u8>,
+    len: u64,
+    proof: Zeroizing<Vec<u8>>,
+    is_full: bool,
+    units: Vec<UnitSummary>,
+    elements: Vec<Element>,
+    templates: TemplateBuilder,
+}
+
+impl ViewSurvey {
+    /// Reads a stored view whose decoded units are `decoded`. `None` if it cannot be stored in chunks.
+    pub(crate) fn read(mut stored: impl Read, decoded: &Units) -> Result<Option<Self>> {
+        let mut front = Vec::new();
+        stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
+        let Some((_, start, payload_bytes)) = parse_front(&front) else { return Ok(None) };
+        let payload = io::Cursor::new(front.split_off(start)).chain(stored);
+
+        let mut units = Vec::with_capacity(decoded.len());
+        let mut grouper = ElementGrouper::default();
+        let mut templates = TemplateBuilder::default();
+        let mut decoded = decoded.iter();
+        let proof = split(payload, |bytes| {
+            let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units()))?;
+            grouper.add(units.len(), &unit);
+            let shape = shape(&unit);
+            let shape = templates.add(shape, bytes).then_some(shape);
+            units.push(UnitSummary { digest: sha256(&[bytes]), len: bytes.len(), shape });
+            Ok(())
+        });
+        let proof = match proof {
+            Ok(proof) => proof,
+            // A payload with extensions of a later release could not be put together again.
+            Err(ReadError::View(_)) => return Ok(None),
+            Err(ReadError::Source(error)) => return Err(StoreError::of_stream(error)),
+        };
+        let elements = grouper.elements;
+        if elements.iter().any(|element| element_bytes(element, &units) > ELEMENT_BYTES_MAX) {
+            return Ok(None);
+        }
+        let len = start as u64 + payload_bytes;
+        let is_full = proof.is_full();
+        Ok(Some(Self { front, len, proof: Zeroizing::new(proof.to_bytes()), is_full, units, elements, templates }))
+    }
+
+    /// Writes the view, which `stored` yields once more. The rows reach the disk before any later synced commit, and are deleted if the
+    /// returned reference is dropped before it is committed.
+    pub(crate) fn write(
+        &self,
+        db: &Arc<Db>,
+        uuid: ObjectUuid,
+        base: Option<ChunkedView>,
+        cipher: PieceCipher,
+        stored: impl Read,
+    ) -> Result<PiecesRef> {
+        // A base that is damaged, or erased at this moment, only means that the version is written whole.
+        let plan = base.and_then(|base| Plan::patch(&base, &self.units, &self.elements).ok());
+        let mut plan = plan.unwrap_or_default();
+        let new = plan.place_rest(&self.units, &self.elements)?;
+        let mut manifest = Manifest {
+            front: self.front.clone(),
+            proof_bytes: self.proof.len(),
+            is_full: self.is_full,
+            ..plan.manifest
+        };
+        let proof_pieces = manifest.proof_pieces();
+        let usage =
+            ChunkUsage::new(1 + proof_pieces, manifest.ranges().iter().map(|(_, range)| range.chunk.0).collect());
+        let reference = PiecesRef::for_chunks(db, uuid, self.len)?;
+        let id = ChunkedId { uuid, id: reference.id };
+        if !db.use_chunks(id, &usage, plan.base)? {
+            return self.write(db, uuid, None, cipher, stored);
+        }
+
+        let mut batch = db.batch();
+        self.write_units(&mut batch, id, &mut manifest, &new, stored)?;
+        // Piece 0 would have the manifest's nonce.
+        for (number, piece) in (1..).zip(self.proof.chunks(PIECE_BYTES)) {
+            put(&mut batch, id.own_key(number), &cipher.seal(number, number == proof_pieces, piece)?)?;
+        }
+        batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(&manifest)))?);
+        batch.commit_unsynced()?;
+        Ok(reference)
+    }
+
+    fn write_units(
+        &self,
+        batch: &mut Batch<'_>,
+        id: ChunkedId,
+        manifest: &mut Manifest,
+        new: &BTreeMap<usize, NewUnit>,
+        mut stored: impl Read,
+    ) -> Result<()> {
+        let mut template_of: HashMap<u64, Option<usize>> = HashMap::new();
+        // Units arrive in the order of the view, so several chunks can be incomplete at a time.
+        let mut incomplete: HashMap<u64, BTreeMap<usize, UnitRecord>> = HashMap::new();
+        let mut summaries = self.units.iter().enumerate();
+        let mut store = |bytes: &[u8]| -> Result<()> {
+            let (position, summary) = summaries.next().ok_or_else(wrong_units)?;
+            let Some(&NewUnit { location, element_units }) = new.get(&position) else { return Ok(()) };
+            let template = summary.shape.and_then(|shape| {
+                let intern = || self.templates.template(shape).map(|template| manifest.templates.intern(template));
+                *template_of.entry(shape).or_insert_with(intern)
+            });
+            let segment = manifest.segment(location)?;
+            let (chunk, leaves) = segment.chunk_at(location.leaf);
+            let records = incomplete.entry(chunk).or_default();
+            records.insert(location.leaf, UnitRecord::new(bytes, element_units, template, &manifest.templates));
+            if records.len() == leaves.len() {
+                let records = std::mem::take(records).into_values().collect();
+                put(batch, id.chunk_key(chunk), &segment.seal(location.leaf, records)?)?;
+            }
+            Ok(())
+        };
+        io::copy(&mut stored.by_ref().take(self.front.len() as u64), &mut io::sink()).map_err(StoreError::of_stream)?;
+        match split(stored, |bytes| store(bytes).map_err(io::Error::other)) {
+            Ok(_) => Ok(()),
+            Err(ReadError::View(_)) => Err(wrong_units()),
+            Err(ReadError::Source(error)) => Err(StoreError::of_stream(error)),
+        }
+    }
+}
+
+fn put(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
+    batch.put(Cf::Chunk, key, row);
+    if batch.bytes() >= BATCH_BYTES {
+        let next = batch.db().batch();
+        std::mem::replace(batch, next).commit_unsynced()?;
+    }
+    Ok(())
+}
+
+const fn wrong_units() -> StoreError {
+    StoreError::Inconsistent { what: "units of a view" }
+}

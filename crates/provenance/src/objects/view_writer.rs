@@ -1,0 +1,102 @@
+//! Stores verified views: small ones as one value, large ones in chunks.
+
+use std::io::{self, Write};
+
+use cresset_crypto::envelope::ObjectKey;
+use cresset_protocol::object::units::Units;
+
+use crate::chunks::{ChunkedView, UNITS_MIN, ViewSurvey};
+use crate::db::decode_row;
+use crate::error::Result;
+use crate::objects::{NewPayload, Objects, PayloadWriter, payload_context};
+use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
+use crate::schema::Cf;
+
+/// A view waits in memory up to this compressed size, some 150,000 attributes, so that only its new units reach the disk.
+const BUFFER_BYTES: usize = 16 << 20;
+/// A base is looked for among so many of an object's newest records.
+const BASE_CANDIDATES_MAX: usize = 8;
+
+/// Takes a stored view: the bytes of [`write_front`](crate::chunks::write_front), then the payload.
+pub struct ViewWriter<'s> {
+    objects: &'s Objects,
+    object: ObjectRef,
+    spool: PayloadWriter,
+}
+
+impl ViewWriter<'_> {
+    /// Finishes a view that the caller has verified, and whose units are `units`. Large views are not verified again when they are read.
+    ///
+    /// `envelope` is as in [`PayloadWriter::finish_with_envelope_key`].
+    pub fn finish(self, units: &Units, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
+        let Self { objects, object, spool } = self;
+        let survey = if units.len() >= UNITS_MIN { ViewSurvey::read(spool.read_back(), units)? } else { None };
+        let Some(survey) = survey else {
+            return match envelope {
+                Some((key, payload_bytes)) => spool.finish_with_envelope_key(key, payload_bytes),
+                None => spool.finish(),
+            };
+        };
+        // The spool's key has used its nonces, so the manifest needs another.
+        let keys = objects.keys.data_keys()?;
+        let key = keys.fresh()?;
+        let context = payload_context(&object);
+        let cipher = keys.piece_cipher(&key, &context)?;
+        let envelope =
+            envelope.map(|(key, bytes)| cipher.seal_envelope_key(key).map(|sealed| (sealed, bytes))).transpose()?;
+        let base = objects.base_for(&object)?;
+        let stored = survey.write(&objects.db, object.uuid, base, cipher, spool.read_back())?;
+        let payload = NewPayload::in_chunks(key, context, stored);
+        Ok(match envelope {
+            Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),
+            None => payload,
+        })
+    }
+}
+
+impl Write for ViewWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.spool.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.spool.flush()
+    }
+}
+
+impl Objects {
+    /// Like [`Objects::payload_writer`], for a view. A large one shares its unchanged units with the object's newest stored version.
+    pub fn view_writer(&self, object: &ObjectRef) -> Result<ViewWriter<'_>> {
+        Ok(ViewWriter { objects: self, object: *object, spool: self.payload_writer(object)?.buffering(BUFFER_BYTES) })
+    }
+
+    /// Reads the manifest of a version. `None` if the version is absent, erased or not stored in chunks.
+    ///
+    /// # Errors
+    /// As [`Objects::payload`].
+    pub fn chunked(&self, object: &ObjectRef) -> Result<Option<ChunkedView>> {
+        let key = self.logs.object_key(object)?;
+        let Some(id) = self.db.named_pieces(Cf::Payload, &key)?.and_then(|pieces| pieces.chunked()) else {
+            return Ok(None);
+        };
+        let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
+        let Some(data_key) = record.and_then(|record| record.data_key) else { return Ok(None) };
+        let cipher = self.keys.data_keys()?.stored_piece_cipher(data_key, &payload_context(object));
+        let view = cipher.and_then(|cipher| ChunkedView::read(&self.db, id, cipher));
+        self.keys.note_read(EncryptedItem::Object(*object), &view);
+        view.map(Some)
+    }
+
+    /// The newest readable chunked copy of the object from the same log.
+    fn base_for(&self, object: &ObjectRef) -> Result<Option<ChunkedView>> {
+        for row in self.db.scan_back(Cf::Object, object.uuid.as_bytes(), None).take(BASE_CANDIDATES_MAX) {
+            let candidate = decode_row::<ObjectRecord>(Cf::Object, &row?.1)?.object;
+            if candidate.log == object.log
+                && let Ok(Some(view)) = self.chunked(&candidate)
+            {
+                return Ok(Some(view));
+            }
+        }
+        Ok(None)
+    }
+}
