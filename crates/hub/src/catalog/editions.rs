@@ -8,9 +8,12 @@ use cresset_provenance::objects::ObjectRecord;
 use super::{Catalog, SearchTerm};
 
 impl Catalog {
-    /// Whether a version is an edition of a feed; `false` once it is destroyed.
+    /// Whether a version is an edition of a feed. A restore brings back pruned editions without their keys; they count too.
     pub(crate) fn is_edition(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
-        Ok(self.summary(record)?.is_some_and(|summary| summary.is_edition()))
+        match self.summary(record)? {
+            Some(summary) => Ok(summary.is_edition()),
+            None => Ok(self.last_pruned(&record.object.uuid)?.is_some()),
+        }
     }
 
     /// The live version of each object that may be a feed. Empty while the index is being built.
