@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::header::LOCATION;
+use axum::http::header::{LOCATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -122,6 +122,15 @@ impl HttpError {
     /// The error for unknown, expired and disabled credentials, which clients must not be able to tell apart.
     pub(crate) fn unauthenticated() -> Self {
         Self { is_unauthenticated: true, ..Self::forbidden(UNAUTHENTICATED) }
+    }
+
+    /// Status 401, which asks the client to repeat the request with Basic credentials (RFC 7617).
+    pub(crate) fn basic_challenge() -> Self {
+        Self::new(
+            StatusCode::UNAUTHORIZED,
+            "Send the API key in the Authorization header, or as the password of any user.",
+        )
+        .with_header(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Basic realm="Cresset""#))
     }
 
     /// Whether the caller is unknown. The status is 403, which some protocols replace with 401.

@@ -40,6 +40,8 @@ const REQUESTS: Quota = quota(200, 2_000);
 const FAILURES: Quota = quota(1, 30);
 /// Maximum number of concurrent requests per account, which leaves one read slot for other accounts.
 const CONCURRENT_REQUESTS: usize = READERS_MAX - 1;
+/// Path prefixes that firewalls and sensors poll. Some clients send their password only after a challenge.
+const CHALLENGED_PATHS: [&str; 2] = ["/feeds/blocklist/", "/feeds/rules/"];
 
 pub(crate) struct Authenticator {
     accounts: Arc<Accounts>,
@@ -201,7 +203,11 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
             let response = auth.responses.send(next.run(request).await, caller).await;
             (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&too_much_unread(), &path)))
         }
-        Err(error) => ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await),
+        Err(error) => {
+            let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), &path);
+            let error = if is_challenged { HttpError::basic_challenge() } else { error };
+            ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await)
+        }
     };
     let status = response.status().as_u16();
     let ms = started.elapsed().as_millis() as u64;
@@ -212,6 +218,11 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
     tracing::info!(target: "cresset::access", request = id, %method, route, account, status, ms, "national side");
     response.headers_mut().extend(HeaderValue::from_str(&id).ok().map(|id| (REQUEST_ID, id)));
     response
+}
+
+fn needs_challenge(headers: &HeaderMap, path: &str) -> bool {
+    let has_credentials = headers.contains_key(header::AUTHORIZATION) || headers.contains_key(ALTERNATE_KEY_HEADER);
+    !has_credentials && CHALLENGED_PATHS.iter().any(|prefix| path.starts_with(prefix))
 }
 
 fn too_much_unread() -> HttpError {
