@@ -1,6 +1,6 @@
 //! Exports results as files.
 
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane, Reader};
 use cresset_interop::spreadsheet::quote;
 use cresset_policy::ExportSurface;
 use serde::{Deserialize, Serialize};
@@ -19,10 +19,12 @@ pub enum ResultExportFormat {
 
 /// Returns the `OutputTarget` with which to create the reader for this export format.
 pub fn output(export: Option<ResultExportFormat>) -> OutputTarget {
-    if export == Some(ResultExportFormat::Csv) {
-        OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise)
-    } else {
-        OutputTarget::INTERACTIVE
+    match export {
+        Some(ResultExportFormat::Csv) => {
+            OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise).in_lane(ReadLane::Bulk)
+        }
+        Some(ResultExportFormat::Json) => OutputTarget::INTERACTIVE.in_lane(ReadLane::Bulk),
+        None => OutputTarget::INTERACTIVE,
     }
 }
 

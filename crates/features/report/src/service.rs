@@ -6,7 +6,7 @@ use std::time::Duration;
 use cresset_alerts::AlertService;
 use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Principal, Reader};
+use cresset_hub::access::{Principal, ReadLane, Reader};
 use cresset_hub::error::ServiceError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -82,7 +82,7 @@ impl ReportService {
         wait: Duration,
     ) -> Result<ReportObjectPage, ServiceError> {
         let counted = self.counted(&principal, wait).await?;
-        let permit = self.context.access.permit().await.map_err(ServiceError::internal)?;
+        let permit = self.context.access.permit_in(ReadLane::Bulk).await.map_err(ServiceError::internal)?;
         self.read(principal, permit, move |reports, reader| {
             ReportObjectPage::of(&reports.context, &reader, &counted, &selection, page)
         })
@@ -108,6 +108,6 @@ impl ReportService {
             let _permit = permit;
             work(&reports, reports.context.access.reader(principal, OUTPUT, waiting).without_red())
         };
-        tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
+        tokio::task::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::connector::{self, AccountPin, Connector, ConnectorFailure, StepTrigger};
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal, ReadLane};
 use cresset_hub::detection::IndicatorAssessor;
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
@@ -127,7 +127,7 @@ impl SiemStream {
         let has_account = loop {
             let principal = self.principal(&mut progress);
             let has_account = principal.is_some();
-            let permit = self.context.access.permit().await;
+            let permit = self.context.access.permit_in(ReadLane::Bulk).await;
             let batch = block_in_place(|| self.compare(principal, &target.id, &mut objects))?;
             drop(permit);
             self.send(&target.sink, batch, &mut progress).await?;

@@ -21,6 +21,7 @@ mod extracts;
 mod handle;
 mod history;
 mod inventory;
+mod lanes;
 mod lineage;
 mod list;
 mod narrowing;
@@ -45,11 +46,12 @@ pub use extracts::{Extract, ExtractKind, Extracted, Extractor, RowWriter, Scanne
 pub use handle::ObjectHandle;
 pub use history::{Unavailability, UnitHistory};
 pub use inventory::{ChangePage, LiveVersion};
+pub use lanes::{READERS_MAX, ReadLane};
 pub use list::{ObjectDescription, VisibleObject};
 pub use output::{CarriedMarkings, OutputTarget};
 pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, ScanStep};
-pub use service::{AccessService, AnchoringSummary, READERS_MAX};
+pub use service::{AccessService, AnchoringSummary};
 pub use transfer::{
     DeliveredVersions, OpenOfferOutcome, OriginPublication, TransferAssessment, TransferDisclosure, TransferOffer,
     TransferReader, VerifiableView,

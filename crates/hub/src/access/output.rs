@@ -6,6 +6,8 @@ use cresset_policy::{Client, ExportSurface, MarkingClass};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 
+use super::lanes::ReadLane;
+
 /// Describes where a [`Reader`](super::Reader)'s results are sent. It can only restrict what policy permits.
 ///
 /// A route declares the destination that applies to callers from this hub's organisation. Policy restricts other callers further.
@@ -14,6 +16,7 @@ pub struct OutputTarget {
     surface: ExportSurface,
     destination: OutputDestination,
     marks: CarriedMarkings,
+    lane: ReadLane,
 }
 
 /// The markings, other than TLP, that an output format can carry.
@@ -45,23 +48,33 @@ impl OutputTarget {
 
     /// For staff of this hub's organisation, who may read embargoed data.
     pub const fn staff(surface: ExportSurface, marks: CarriedMarkings) -> Self {
-        Self { surface, destination: OutputDestination::Staff, marks }
+        Self { surface, destination: OutputDestination::Staff, marks, lane: ReadLane::Lookup }
     }
 
     /// For a system of this hub's organisation, which may use embargoed data for defence but never receives TLP:RED.
     pub const fn machine(surface: ExportSurface, marks: CarriedMarkings) -> Self {
-        Self { surface, destination: OutputDestination::Machine, marks }
+        Self { surface, destination: OutputDestination::Machine, marks, lane: ReadLane::Bulk }
     }
 
     /// For third parties and for systems that forward data, such as a chat service or a MISP server. Embargoed data is hidden
     /// unless the output carries [all marks](CarriedMarkings::All).
     pub const fn outside(surface: ExportSurface, marks: CarriedMarkings) -> Self {
-        Self { surface, destination: OutputDestination::Outside, marks }
+        Self { surface, destination: OutputDestination::Outside, marks, lane: ReadLane::Bulk }
     }
 
     /// The export surface passed to the policy engine.
     pub const fn surface(self) -> ExportSurface {
         self.surface
+    }
+
+    /// The lane in which its reads wait. By default, reads for staff and assistants are look-ups, and all others are bulk.
+    pub const fn lane(self) -> ReadLane {
+        self.lane
+    }
+
+    /// Returns the same output, read in another lane.
+    pub const fn in_lane(self, lane: ReadLane) -> Self {
+        Self { lane, ..self }
     }
 
     pub(super) const fn unmarked(self) -> Self {

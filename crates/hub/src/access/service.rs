@@ -10,19 +10,18 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit};
 
 use super::audit::AccessRecord;
 use super::cache::{ObjectProfile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
+use super::lanes::{ReadLane, ReadPermits};
 use crate::catalog::{Catalog, CatalogSummary, Cursor, Follower};
 use crate::log::LocalLog;
 use crate::log::anchoring::{AnchoringLevel, LogConfirmations};
 use crate::policy::PolicyService;
 
-/// Maximum number of concurrent reads. Each runs on a blocking thread, because reading many objects is CPU-bound.
-pub const READERS_MAX: usize = 4;
 const EVICTION_PAGE: usize = 1_024;
 const EVICTION_PAUSE: Duration = Duration::from_secs(1);
 
@@ -34,7 +33,7 @@ pub struct AccessService {
     sources: NationalSources,
     default_pap: DefaultPap,
     pub(super) cache: ProfileCache,
-    permits: Arc<Semaphore>,
+    permits: ReadPermits,
 }
 
 /// How widely other hubs have witnessed an object's log entry. It lists no countries: the one missing would reveal the origin.
@@ -55,13 +54,18 @@ impl AccessService {
         sources: NationalSources,
         default_pap: DefaultPap,
     ) -> Self {
-        let permits = Arc::new(Semaphore::new(READERS_MAX));
+        let permits = ReadPermits::new();
         Self { log, policy, catalog, sources, default_pap, cache: ProfileCache::default(), permits }
     }
 
-    /// Waits for one of the [`READERS_MAX`] permits; hold it while reading.
-    pub async fn permit(&self) -> Result<OwnedSemaphorePermit, tokio::sync::AcquireError> {
-        self.permits.clone().acquire_owned().await
+    /// Waits for a permit for a [look-up](ReadLane::Lookup); hold it while reading.
+    pub async fn permit(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
+        self.permit_in(ReadLane::Lookup).await
+    }
+
+    /// Waits for one of a lane's permits; hold it while reading.
+    pub async fn permit_in(&self, lane: ReadLane) -> Result<OwnedSemaphorePermit, AcquireError> {
+        self.permits.acquire(lane).await
     }
 
     /// The formats that this hub knows.

@@ -31,14 +31,13 @@ pub async fn read_as_account<T: Send + 'static>(
     work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
     let principal = principal_of(context, account)?;
-    let permit = context.access.permit().await.map_err(ServiceError::internal)?;
+    let permit = context.access.permit_in(output.lane()).await.map_err(ServiceError::internal)?;
     let request = Arc::new(());
     let context = context.clone();
     let waiting = Arc::downgrade(&request);
     blocking(move || {
         let _permit = permit;
-        let reader = context.access.reader(principal, output, waiting).without_red();
-        work(&context, &reader)
+        output.lane().run(|| work(&context, &context.access.reader(principal, output, waiting).without_red()))
     })
     .await
 }

@@ -18,7 +18,7 @@ pub async fn read_as<T: Send + 'static>(
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let caller: Option<Caller> = caller.into();
-    let permit = access.permit().await.map_err(|error| HttpError::internal(&error))?;
+    let permit = access.permit_in(output.lane()).await.map_err(|error| HttpError::internal(&error))?;
     let request = Arc::new(());
     let access = access.clone();
     let waiting = Arc::downgrade(&request);
@@ -27,7 +27,7 @@ pub async fn read_as<T: Send + 'static>(
         let principal = caller.as_ref().map_or_else(anybody, |caller| caller.principal());
         work(&access.reader(principal, output, waiting))
     };
-    tokio::task::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
+    tokio::task::spawn_blocking(move || output.lane().run(work)).await.map_err(|error| HttpError::internal(&error))?
 }
 
 fn anybody() -> Principal {

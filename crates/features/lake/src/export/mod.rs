@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::{AccountPin, AccountPinError};
-use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadCheckpoint, Reader};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadCheckpoint, ReadLane, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::log::read_only::ReadOnlyLogs;
 use cresset_policy::ExportSurface;
@@ -231,7 +231,7 @@ impl LakeUpdateRun<'_> {
     /// Waits for a permit to read one part. Fails if the update was cancelled, or if the policy or account changed.
     fn permit(&self) -> Result<OwnedSemaphorePermit, LakeError> {
         let LakeExporter { context, stop, .. } = *self.exporter;
-        let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit()));
+        let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit_in(ReadLane::Bulk)));
         let permit = permit.and_then(Result::ok).ok_or(LakeError::Interrupted)?;
         let account = context.accounts.snapshot().get(&self.account.id).filter(|it| it.is_enabled()).cloned();
         let now = account.map(|account| self.exporter.reader(&account, &Arc::new(())).checkpoint()).transpose()?;

@@ -63,7 +63,7 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams
         })?;
         Ok(versions)
     };
-    api.read(&caller, work).await.map(Json)
+    api.read_bulk(&caller, work).await.map(Json)
 }
 
 /// Lists published analyst data of one type, optionally filtered by `uuid`.

@@ -135,7 +135,7 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
         let found = all.map(|cluster| (cluster.to_fields(), cluster)).filter(|(fields, _)| matches(fields));
         Ok(found.skip(page.skipped()).take(page.taken()).map(line).collect::<Vec<_>>())
     };
-    Ok(Json(json!({ "response": api.read(&caller, work).await? })))
+    Ok(Json(json!({ "response": api.read_bulk(&caller, work).await? })))
 }
 
 /// One custom cluster, with its galaxy, elements and relations.

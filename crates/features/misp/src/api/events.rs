@@ -46,7 +46,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     let with_drafts = !is_minimal && !is_true(params.fields.get("published"));
     let is_pull = is_minimal && is_true(params.fields.get("published"));
     let request = IndexRequest { criteria, is_minimal, is_pull };
-    let tagged = api.read(&caller, move |reader| {
+    let tagged = api.read_bulk(&caller, move |reader| {
         let reader = &match (is_pull, is_minimal) {
             (true, _) => reader.for_pull(),
             (false, true) => reader.clone(),

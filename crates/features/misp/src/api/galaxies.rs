@@ -49,7 +49,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<Strin
 }
 
 async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
-    let gathered = api.read(&caller, move |reader| {
+    let gathered = api.read_bulk(&caller, move |reader| {
         reader.index(&IndexSelection::default(), &mut |handle, entry| {
             if entry.has_galaxies()
                 && let Some(event) = reader.content(handle)?

@@ -2,7 +2,7 @@
 
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::OutputTarget;
+use cresset_hub::access::{OutputTarget, ReadLane};
 use cresset_interop::misp::server::{Fields, Page, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
@@ -22,6 +22,16 @@ impl ApiState {
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         self.events.read(caller.clone(), OutputTarget::INTERACTIVE, work).await.ok_or_else(ApiError::interrupted)?
+    }
+
+    /// Like `read`, for work that grows with the number of events.
+    pub(super) async fn read_bulk<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let output = OutputTarget::INTERACTIVE.in_lane(ReadLane::Bulk);
+        self.events.read(caller.clone(), output, work).await.ok_or_else(ApiError::interrupted)?
     }
 
     /// Like `read`, but pads the latency of a not-found result, so that hidden and absent events look alike.

@@ -17,7 +17,7 @@ use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search;
-use cresset_hub::access::{ObjectHandle, Query};
+use cresset_hub::access::{ObjectHandle, Query, ReadLane};
 use cresset_interop::misp::server::{
     Fields, IndexFeature, Page, RestSearchScope, SearchCriteria, ServedEvent, SightingsByAttribute,
 };
@@ -91,11 +91,11 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
     let publisher = api.publisher.clone();
     let started = Instant::now();
     let selection = criteria.selection();
-    // Pad the latency: the index also finds hidden events, and the time to filter them out could reveal them.
-    let is_padded =
+    let is_lookup =
         selection.required.iter().flatten().any(|it| matches!(it, IndexFeature::Value(_) | IndexFeature::Element(_)))
             || !criteria.required_words().is_empty();
-    let response = stream(api, caller, form.output(), move |reader, out| {
+    let lane = if is_lookup { ReadLane::Lookup } else { ReadLane::Bulk };
+    let response = stream(api, caller, form.output().in_lane(lane), move |reader, out| {
         let reader = &reader.with_other_formats();
         let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();
@@ -110,7 +110,8 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
         out.write_all(form.ending(is_emptied_by_pap).as_bytes()).map_err(write_failed)
     });
     let response = response.await;
-    if is_padded {
+    // Pad the latency: the index also finds hidden events, and the time to filter them out could reveal them.
+    if is_lookup {
         pad_search(started).await;
     }
     response

@@ -46,7 +46,7 @@ pub(super) async fn stream(
     output: OutputTarget,
     work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
 ) -> Result<Response> {
-    let permit = api.events.permit().await.ok_or_else(ApiError::interrupted)?;
+    let permit = api.events.permit(output).await.ok_or_else(ApiError::interrupted)?;
     // Dropped with this future or with the body, when the client disconnects or times out.
     let request = Arc::new(());
     let (begin, begun) = oneshot::channel();
@@ -57,7 +57,8 @@ pub(super) async fn stream(
         request: Arc::downgrade(&request),
     };
     tokio::task::spawn_blocking(move || {
-        let outcome = work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer);
+        let outcome =
+            output.lane().run(|| work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer));
         // This fails only if the client has disconnected, or if an error comes after the first byte.
         let _ = match outcome {
             Ok(()) => writer.finish(),

@@ -70,7 +70,7 @@ pub(super) async fn add(params: MispParams) -> JsonResult {
 /// The tags and organisations that a server's administrator can choose from for pull rules.
 #[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names of the visible tags and organisations.", body = Value)))]
 pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResult {
-    let names = api.read(&caller, |reader| {
+    let names = api.read_bulk(&caller, |reader| {
         let mut organisations = BTreeSet::new();
         let mut tags = BTreeSet::new();
         reader.index(&IndexSelection::default(), &mut |_, entry| {
@@ -86,7 +86,7 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
 
 /// Name and colour of each visible tag, with its uses.
 pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), TagUsage>> {
-    let tags = api.read(&caller, |reader| {
+    let tags = api.read_bulk(&caller, |reader| {
         let mut tags = BTreeMap::<(String, String), TagUsage>::new();
         reader.index(&IndexSelection::default(), &mut |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);

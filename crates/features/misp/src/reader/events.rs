@@ -93,7 +93,7 @@ impl MispEventService {
         output: OutputTarget,
         work: impl FnOnce(&EventReader<'_>) -> T + Send + 'static,
     ) -> Option<T> {
-        let permit = self.permit().await?;
+        let permit = self.permit(output).await?;
         let request = Arc::new(());
         let events = self.clone();
         let waiting = Arc::downgrade(&request);
@@ -101,12 +101,12 @@ impl MispEventService {
             let _permit = permit;
             work(&events.reader(&caller, output, waiting))
         };
-        tokio::task::spawn_blocking(work).await.ok()
+        tokio::task::spawn_blocking(move || output.lane().run(work)).await.ok()
     }
 
-    /// Waits for one of the hub's reader permits.
-    pub(crate) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        self.access.permit().await.ok()
+    /// Waits for a reader permit in the output's lane.
+    pub(crate) async fn permit(&self, output: OutputTarget) -> Option<OwnedSemaphorePermit> {
+        self.access.permit_in(output.lane()).await.ok()
     }
 
     /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::permit) while using it.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, Reader};
+use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, ReadLane, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use parking_lot::Mutex;
@@ -182,6 +182,6 @@ impl ActivityTracker {
         let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
         let read = move || work(&context.access.reader(principal, OUTPUT, alive), &context);
-        tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
+        tokio::task::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }
 }

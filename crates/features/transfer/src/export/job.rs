@@ -11,7 +11,7 @@ use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
 use cresset_gateway::{ConnectorDirection, GatewayContext};
-use cresset_hub::access::{CarriedMarkings, OutputTarget};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::proofs::CoveringCheckpoints;
@@ -77,7 +77,7 @@ pub(super) struct ExportConnector(pub(super) Arc<ExportJob>);
 
 impl Connector for ExportConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        let permit = self.0.context.access.permit().await.map_err(Problem::new)?;
+        let permit = self.0.context.access.permit_in(ReadLane::Bulk).await.map_err(Problem::new)?;
         block_in_place(|| self.0.step(permit))
     }
 }
