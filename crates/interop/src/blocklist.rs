@@ -5,11 +5,12 @@
 use std::net::IpAddr;
 
 use cresset_protocol::object::marking::Tlp;
-use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use ipnet::IpNet;
 
-use crate::indicator::{Indicator, indicators};
+use crate::benign::Guard;
+use crate::indicator::{Indicator, indicators, observables_of};
 use crate::labelling::narrowest_tlp;
 use crate::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 use crate::observable::{Observable, plain_value};
@@ -86,6 +87,26 @@ impl BlockListForm {
             BlockListSyntax::Rpz => self.in_zone.then_some(u8::from(self.and_below)),
             BlockListSyntax::Suricata => self.rule_type().map(|_| self.rule_type),
         }
+    }
+
+    /// Whether the guard excludes the value with this form and text. Each half of a composite value is checked by itself, because a
+    /// malicious domain often resolves to a benign shared address.
+    pub fn is_benign(self, text: &str, guard: &Guard) -> bool {
+        let reason = match self.rule_type().filter(|_| self.kind() == "other") {
+            Some(name) => guard.check_typed(name, text, &observables_of(name, MispSchema::type_named(name), text)),
+            None => guard.check(&Observable::read(text)),
+        };
+        reason.is_some()
+    }
+
+    /// Encodes the form for a cache. The encoding may change between releases.
+    pub fn to_bytes(self) -> [u8; 5] {
+        [self.kind, self.in_text.into(), self.in_zone.into(), self.and_below.into(), self.rule_type]
+    }
+
+    /// The inverse of [`Self::to_bytes`].
+    pub fn from_bytes([kind, in_text, in_zone, and_below, rule_type]: [u8; 5]) -> Self {
+        Self { kind, in_text: in_text != 0, in_zone: in_zone != 0, and_below: and_below != 0, rule_type }
     }
 
     fn rule_type(self) -> Option<&'static str> {
@@ -264,7 +285,6 @@ fn zone_network(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use cresset_protocol::object::attribute_tree::AttributeSeed;
-    use cresset_protocol::object::schema::MispSchema;
     use cresset_protocol::suite::Suite;
     use serde_json::json;
 

@@ -147,7 +147,7 @@ impl Indicator {
     }
 }
 
-fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
+pub(crate) fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
     let mut observables = if RULE_TYPES.contains(&type_name) { Vec::new() } else { stated(value_type, value) };
     observables.retain(|observable| !matches!(observable, Observable::Text(_)));
     observables

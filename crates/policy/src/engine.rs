@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::bundle::PolicyBundle;
 use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, embargoed, expired};
 use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Outcome, Rule};
-use crate::input::{CarrierScope, DecisionContext, DecisionInput, MarkingClass};
+use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, MarkingClass};
 use crate::obligation::Obligation;
 
 pub(crate) mod bounds;
@@ -53,6 +53,8 @@ pub struct Engine {
     schema_digest: [u8; 32],
     clock_matters: bool,
     reads_anchoring: bool,
+    mentions_sector: bool,
+    mentions_public_body: bool,
     vocabulary: EntityBuilder,
     cache: RwLock<HashMap<[u8; 32], Arc<Decision>>>,
 }
@@ -249,6 +251,15 @@ impl Engine {
     /// Whether any rule reads `resource.anchoring` (confirmation by other hubs). If none does, callers can skip that lookup.
     pub fn reads_anchoring(&self) -> bool {
         self.reads_anchoring
+    }
+
+    /// Resets the sector and `public_body` of a client if no rule mentions them. Every decision for the result equals that for
+    /// `client`, so more clients can share a cache.
+    pub fn normalise_client(&self, client: &Client) -> Client {
+        let mut client = client.clone();
+        client.sector = client.sector.filter(|_| self.mentions_sector);
+        client.public_body &= self.mentions_public_body;
+        client
     }
 
     /// Whether a rule reads the time. If none does, a decision changes only when an embargo or a retention period ends.

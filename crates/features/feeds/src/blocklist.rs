@@ -1,22 +1,31 @@
 //! Block lists built from indicators of all formats. Policy decides whether each may be exported, enforcing both PAP and TLP.
 //!
-//! Each object is opened once and converted to a [`table`]. A [`view`] holds the tables that one kind of account may use, and a
-//! [`list`] merges them for one set of parameters. Serving an unchanged list only checks the change feed.
+//! Each object's stored [`extract`] is loaded into a [`table`]. A [`view`] holds the tables that one set of rights may use, and a
+//! [`list`] merges them for one set of parameters. An organisation's [`overlay`] is applied when the list is [`served`].
 
 mod cache;
 mod decisions;
+mod extract;
+mod filter;
 mod growth;
+mod index;
 mod list;
+mod loader;
 mod operator;
+mod overlay;
 mod pap;
 mod part;
 mod pruning;
+mod registry;
 mod response;
+mod schemeless;
+mod served;
 mod service;
 mod status;
 mod table;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod view;
 
 use std::sync::Arc;
@@ -38,7 +47,8 @@ use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use self::list::BlockListFilter;
+pub(crate) use self::extract::BlockListExtract;
+use self::filter::BlockListFilter;
 pub use self::part::ListingStatus;
 use self::response::BlockListResponse;
 pub use self::service::BlockLists;
@@ -58,6 +68,11 @@ pub(crate) struct BlockListParams {
     min_score: Option<String>,
     /// Whether comments say why the list is empty or incomplete. The default is `false` for the text list, otherwise `true`.
     comments: Option<bool>,
+    /// At most this many entries, the highest scores first. `X-Truncated-Count` counts the others.
+    #[param(minimum = 1)]
+    limit: Option<usize>,
+    /// With `false`, the text list has URLs without their scheme, as PAN-OS expects. Those that would match too much are left out.
+    scheme: Option<bool>,
 }
 
 type Lists = Extension<Arc<BlockLists>>;
@@ -67,6 +82,7 @@ pub(crate) struct BlockListRequest {
     /// The route handler sets `syntax`.
     filter: BlockListFilter,
     comments: Option<bool>,
+    limit: usize,
     known_etags: Vec<HeaderValue>,
 }
 
@@ -75,11 +91,14 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let parameters = Query::<BlockListParams>::try_from_uri(&parts.uri);
-        let Query(BlockListParams { r#type, last, tlp, min_score, comments }) =
+        let Query(BlockListParams { r#type, last, tlp, min_score, comments, limit, scheme }) =
             parameters.map_err(|error| HttpError::bad_request(error.body_text()))?;
         let mut kinds: Vec<String> = r#type.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
         if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
             return Err(HttpError::bad_request(format!("Invalid `type`: expected any of {}.", KINDS.join(", "))));
+        }
+        if limit == Some(0) {
+            return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
         }
         kinds.sort_unstable();
         kinds.dedup();
@@ -92,9 +111,12 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
             span_s: last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?,
             tlp: tlp.unwrap_or(Tlp::Red),
             min_score: min_score.unwrap_or(0),
+            keeps_scheme: scheme.unwrap_or(true),
+            is_ranked: limit.is_some(),
         };
+        let limit = limit.unwrap_or(usize::MAX);
         let known_etags = parts.headers.get_all(IF_NONE_MATCH).iter().cloned().collect();
-        Ok(Self { caller: Caller::from_request_parts(parts, state).await?, filter, comments, known_etags })
+        Ok(Self { caller: Caller::from_request_parts(parts, state).await?, filter, comments, limit, known_etags })
     }
 }
 
@@ -130,17 +152,26 @@ pub(crate) async fn suricata(lists: Lists, wanted: BlockListRequest) -> Result<R
 }
 
 async fn serve(lists: Lists, wanted: BlockListRequest, syntax: BlockListSyntax) -> Result<Response, HttpError> {
-    let BlockListRequest { caller, filter, comments, known_etags } = wanted;
+    let BlockListRequest { caller, filter, comments, limit, known_etags } = wanted;
+    if !filter.keeps_scheme && syntax != BlockListSyntax::Text {
+        return Err(HttpError::bad_request("`scheme=false` applies only to /feeds/blocklist/text."));
+    }
     let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
     // No comments in the text list by default, because clients may treat every line as a value.
     let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
     let access = lists.context.access.clone();
     let filter = BlockListFilter { syntax, ..filter };
-    let response = read_as(&access, caller, OutputTarget::machine(surface, CarriedMarkings::None), move |reader| {
-        let list = lists.list(reader, &filter)?;
-        let is_withheld_by_pap = list.len() == 0 && lists.is_withheld_by_pap(reader, &filter)?;
-        Ok(BlockListResponse { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now: lists.now() }
-            .respond())
-    });
-    padded_search(response).await
+    let output = OutputTarget::machine(surface, CarriedMarkings::None);
+    padded_search(async move {
+        let turn = lists.queue(caller.principal(), output).await;
+        read_as(&access, caller, output, move |reader| {
+            let list = lists.list(reader, &filter)?.limited_to(limit);
+            drop(turn);
+            let is_withheld_by_pap = list.len == 0 && lists.is_withheld_by_pap(reader, &filter)?;
+            let now = lists.now();
+            Ok(BlockListResponse { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now }.respond())
+        })
+        .await
+    })
+    .await
 }

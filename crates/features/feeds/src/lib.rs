@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use axum::{Extension, Router};
 use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
+use cresset_hub::access::Extractor;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -77,6 +78,10 @@ impl HubFeature for FeedsGateway {
 
     fn targets(&self) -> Vec<TargetStatus> {
         self.connectors.iter().map(|connector| connector.handle.status()).collect()
+    }
+
+    fn extracts(&self) -> Vec<Extractor> {
+        vec![Extractor::of::<blocklist::BlockListExtract>()]
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -145,6 +145,13 @@ impl ReadGrant {
         self.profile.summary.is_edition()
     }
 
+    /// Whether every visible unit is shown with its observation times.
+    pub(crate) fn keeps_all_times(&self) -> bool {
+        let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
+        self.narrowing.is_none()
+            && classes.all(|(class, shown)| shown.as_ref().is_none_or(|all| keeps_times(class, all)))
+    }
+
     pub(super) fn is_red(&self, class: usize) -> bool {
         self.profile.summary.classes.get(class).is_some_and(|class| class.tlp == Tlp::Red)
     }
@@ -164,7 +171,7 @@ impl ReadGrant {
     }
 
     /// Whether the visible parts may identify victims, and so need asset filtering. Always true for a victim notification.
-    pub(super) fn may_show_victims(&self) -> bool {
+    pub fn may_show_victims(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
         self.profile.kind == ObjectKind::VictimNotification
             || classes.any(|(class, shown)| shown.is_some() && is_personal(class))

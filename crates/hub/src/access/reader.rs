@@ -147,6 +147,17 @@ impl Reader<'_> {
         Self { ignores_assets: true, ..self }
     }
 
+    /// Returns a copy that sees only what all principals with the same rights see, whatever their organisation and assets. Its
+    /// client is normalised for this reader's policy, so do not [refresh](Self::refreshed) it.
+    pub fn for_equal_rights(&self) -> Self {
+        let mut reader = self.clone();
+        reader.decider.client = self.decider.engine.normalise_client(&self.decider.client);
+        reader.principal.client = reader.decider.client.clone();
+        reader.principal.organisation = ObjectUuid([0; 16]);
+        reader.principal.assets = self.principal.assets.as_ref().map(|_| Arc::default());
+        reader
+    }
+
     /// Returns a copy without the principal's TLP:RED clearance, for pages that open TLP:RED only on request.
     pub fn without_red(&self) -> Self {
         let mut reader = self.clone();

@@ -13,6 +13,6 @@ mod tests;
 pub use assessment::{ExclusionReason, ValueAssessment, assess};
 pub use detector::{DetectionDecision, IndicatorAssessor};
 pub use model::{DecayModel, RECOMMENDED_MIN_SCORE, SCORE_MAX, min_score};
-pub use report::IndicatorReport;
+pub use report::{IndicatorReport, StatedTimes};
 
 pub use crate::sightings::LatestSightingTimes;

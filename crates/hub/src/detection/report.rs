@@ -3,6 +3,7 @@
 use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::UnixSeconds;
+use minicbor::{Decode, Encode};
 
 use crate::sightings::{LatestSightingTimes, compact};
 
@@ -33,23 +34,58 @@ pub(super) enum SightingVerdict {
     Expired,
 }
 
+/// The times that an indicator states. They do not depend on its object's version or arrival, so versions can share them.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub struct StatedTimes {
+    #[n(0)]
+    ages: bool,
+    /// `None` if it is the time of the version, or if `last_seen` makes it irrelevant.
+    #[n(1)]
+    modified: Option<u32>,
+    #[n(2)]
+    last_seen: Option<u32>,
+    #[n(3)]
+    first_seen: Option<u32>,
+    #[n(4)]
+    valid_until: Option<u32>,
+}
+
+impl StatedTimes {
+    /// The times of an indicator in a version whose own time is `version_time`.
+    pub fn of(indicator: &Indicator, version_time: u64) -> Self {
+        let needs_modified = indicator.last_seen.is_none() && indicator.modified != version_time;
+        Self {
+            ages: indicator.observables.iter().any(changes_hands),
+            modified: needs_modified.then_some(compact(indicator.modified)),
+            last_seen: indicator.last_seen.map(compact),
+            first_seen: indicator.first_seen.map(compact),
+            valid_until: indicator.valid_until.map(compact),
+        }
+    }
+
+    /// The indicator's report, without sightings.
+    pub fn report(self, version_time: u64, stored: UnixSeconds) -> IndicatorReport {
+        let stored = compact(stored.0);
+        // `first_seen` also holds STIX's `valid_from`, so a date in the future means "not valid yet".
+        let from = self.first_seen.unwrap_or(0);
+        IndicatorReport {
+            from,
+            until: self.valid_until.unwrap_or(NEVER),
+            // A date in the future must not stop a value from ageing.
+            seen: self.last_seen.or(self.modified).unwrap_or(compact(version_time)).min(stored).max(from),
+            stored,
+            judged: 0,
+            verdict: SightingVerdict::Undisputed,
+            states_last_seen: self.last_seen.is_some(),
+            ages: self.ages,
+        }
+    }
+}
+
 impl IndicatorReport {
     /// The report of an indicator in a version that was stored at a time, without sightings.
     pub fn of(indicator: &Indicator, stored: UnixSeconds) -> Self {
-        // `first_seen` also holds STIX's `valid_from`, so a date in the future means "not valid yet".
-        let from = indicator.first_seen.unwrap_or(0);
-        // A date in the future must not stop a value from ageing.
-        let seen = indicator.last_seen.unwrap_or(indicator.modified).min(stored.0).max(from);
-        Self {
-            from: compact(from),
-            until: indicator.valid_until.map_or(NEVER, compact),
-            seen: compact(seen),
-            stored: compact(stored.0),
-            judged: 0,
-            verdict: SightingVerdict::Undisputed,
-            states_last_seen: indicator.last_seen.is_some(),
-            ages: indicator.observables.iter().any(changes_hands),
-        }
+        StatedTimes::of(indicator, indicator.modified).report(indicator.modified, stored)
     }
 
     /// Applies the indicator's sightings to the report.

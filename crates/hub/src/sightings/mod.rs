@@ -26,8 +26,8 @@ use crate::publish::Publisher;
 
 pub use exchange::run;
 pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};
-pub use summary::LatestSightingTimes;
 pub(crate) use summary::compact;
+pub use summary::{AttributeSightings, LatestSightingTimes};
 pub use visible::VisibleSighting;
 
 /// The objects that have a false-positive or expiry sighting by an account, and the position in the store's sighting changes up to which

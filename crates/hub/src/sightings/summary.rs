@@ -1,13 +1,13 @@
 //! Summarises an attribute's sightings, to decide whether it is fit for detection.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_interop::sightings::SightingKind;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::{DisputedObjectCache, ReportedSighting, SightingAuthority, SightingReporter, SightingService};
-use crate::access::{ObjectHandle, Principal, Reader};
+use crate::access::{ObjectHandle, Reader};
 
 /// The sightings of one attribute that count for one reader: the newest of each kind in POSIX seconds, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +17,29 @@ pub struct LatestSightingTimes {
     /// Like `expired`, counts only reports by the reader's organisation or the hub's own.
     pub(crate) false_positive: u32,
     pub(crate) expired: u32,
+}
+
+/// The sightings of one attribute, for all readers with the same rights.
+#[derive(Debug, Default)]
+pub struct AttributeSightings {
+    /// Those that count for every organisation.
+    pub common: LatestSightingTimes,
+    /// False positives and expiries that count only for the organisation that reported them.
+    disputes: BTreeMap<ObjectUuid, LatestSightingTimes>,
+}
+
+impl AttributeSightings {
+    /// The organisations whose summary may differ from the common one. Never to be served.
+    pub fn disputing_organisations(&self) -> impl Iterator<Item = &ObjectUuid> {
+        self.disputes.keys()
+    }
+
+    /// The sightings that count for one organisation.
+    pub fn for_organisation(&self, organisation: &ObjectUuid) -> LatestSightingTimes {
+        let mut times = self.disputes.get(organisation).copied().unwrap_or_default();
+        times.add(self.common);
+        times
+    }
 }
 
 /// Converts a time to 32 bits for caching. Saturates in 2106.
@@ -31,11 +54,39 @@ impl SightingService {
         reader: &Reader<'_>,
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
+        let organisation = &reader.principal().organisation;
+        let all = self.summarise(reader, handle, false)?.into_iter();
+        let own = all.map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)));
+        Ok(own.filter(|(_, times)| *times != LatestSightingTimes::default()).collect())
+    }
+
+    /// Like [`Self::summaries`], for all organisations with the reader's rights. It may include sightings of hidden attributes, and
+    /// so opens the object only if policy hides the times of a visible one.
+    pub fn summaries_for_all(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+    ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
+        self.summarise(reader, handle, true)
+    }
+
+    fn summarise(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        may_include_hidden: bool,
+    ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
         let all = super::of_event(&self.store, &handle.object.uuid)?;
-        let mut summaries = HashMap::<ObjectUuid, LatestSightingTimes>::new();
+        let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
         let is_seen = |reported: &ReportedSighting| reported.sighting.kind == SightingKind::Seen;
-        let timed = if all.iter().any(is_seen) { reader.timed_attributes(handle)? } else { None };
-        let is_timed = |attribute: &ObjectUuid| timed.as_ref().is_some_and(|it| it.0.binary_search(attribute).is_ok());
+        let has_seen = all.iter().any(is_seen);
+        let all_timed = has_seen
+            && may_include_hidden
+            && reader.visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
+        let timed = if has_seen && !all_timed { reader.timed_attributes(handle)? } else { None };
+        let is_timed = |attribute: &ObjectUuid| {
+            all_timed || timed.as_ref().is_some_and(|it| it.0.binary_search(attribute).is_ok())
+        };
         let mut decided = HashMap::new();
         let mut is_visible = |reported: &ReportedSighting| match &reported.reporter {
             _ if !is_timed(&reported.sighting.attribute) => false,
@@ -46,7 +97,8 @@ impl SightingService {
         };
         for reported in &all {
             let stated = reported.sighting.seen;
-            let is_binding = binds(reported, reader.principal());
+            let is_binding = reported.authority != SightingAuthority::None
+                && matches!(reported.reporter, SightingReporter::Account { .. });
             // Only an expiry may be dated in the future. Any other future date would outrank all later sightings.
             let past = compact(stated.min(reported.stored).0).max(1);
             let mut one = LatestSightingTimes::default();
@@ -57,7 +109,15 @@ impl SightingService {
                 SightingKind::Seen | SightingKind::FalsePositive | SightingKind::Expired => {}
             }
             if one != LatestSightingTimes::default() {
-                summaries.entry(reported.sighting.attribute).or_default().add(one);
+                let summary = summaries.entry(reported.sighting.attribute).or_default();
+                match (reported.authority, &reported.reporter) {
+                    (SightingAuthority::Organisation, SightingReporter::Account { organisation, .. })
+                        if one.is_dispute() =>
+                    {
+                        summary.disputes.entry(*organisation).or_default().add(one)
+                    }
+                    _ => summary.common.add(one),
+                }
             }
         }
         Ok(summaries)
@@ -98,15 +158,5 @@ impl LatestSightingTimes {
 
     pub(crate) fn is_dispute(self) -> bool {
         self.false_positive > 0 || self.expired > 0
-    }
-}
-
-fn binds(reported: &ReportedSighting, principal: &Principal) -> bool {
-    match (reported.authority, &reported.reporter) {
-        (SightingAuthority::Hub, SightingReporter::Account { .. }) => true,
-        (SightingAuthority::Organisation, SightingReporter::Account { organisation, .. }) => {
-            *organisation == principal.organisation
-        }
-        (SightingAuthority::None, _) | (_, SightingReporter::Hub { .. }) => false,
     }
 }

@@ -143,11 +143,15 @@ impl Guard {
 
     /// Returns a reason if any of the indicator's values is known to be benign. Detection rules are not checked.
     pub fn check_indicator(&self, indicator: &Indicator) -> Option<BenignReason> {
-        let Indicator { type_name, value, observables, .. } = indicator;
+        self.check_typed(&indicator.type_name, &indicator.value, &indicator.observables)
+    }
+
+    /// [`Self::check_indicator`] for a value of a MISP type, with its observables.
+    pub(crate) fn check_typed(&self, type_name: &str, value: &str, observables: &[Observable]) -> Option<BenignReason> {
         if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
             return Some(reason);
         }
-        let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name.as_str());
+        let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name);
         if has_only_text {
             return self.lists.find_text(type_name, value);
         }

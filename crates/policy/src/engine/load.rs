@@ -70,6 +70,8 @@ impl EngineBuilder {
             schema_digest: baseline.schema_digest(),
             clock_matters: false,
             reads_anchoring: false,
+            mentions_sector: false,
+            mentions_public_body: false,
             schema,
             vocabulary,
             cache: RwLock::default(),
@@ -147,6 +149,10 @@ impl EngineBuilder {
         }
         self.engine.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
         self.engine.reads_anchoring |= reads(&json, "resource", "anchoring");
+        // Search the whole rule, because it can reach the principal through any expression.
+        let whole_rule = json.to_string();
+        self.engine.mentions_sector |= whole_rule.contains("sector");
+        self.engine.mentions_public_body |= whole_rule.contains("publicBody");
         let (policy, actions) = (policy.new_id(PolicyId::new(id)), policy.action_constraint());
         for rulebook in self.engine.rulebooks.values_mut().filter(|rulebook| is_among(&actions, &rulebook.action)) {
             rulebook.policies.add(policy.clone()).map_err(|e| text(bundle, e))?;

@@ -1,37 +1,50 @@
-//! Caches of views (the objects that one kind of account may block) and of the lists built from them, keyed by view digest.
+//! Caches of views (the objects that one set of rights may block) and of the lists built from them, keyed by view digest.
 
 use std::collections::BTreeSet;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_hub::access::Reader;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
-use moka::ops::compute::Op;
 use moka::policy::EvictionPolicy;
 use parking_lot::Mutex;
 
-use super::list::{BlockListFilter, MergedBlockList};
+use super::filter::BlockListFilter;
+use super::list::MergedBlockList;
+use super::pap::PapFinding;
 use super::view::BlockListView;
 
-/// Maximum number of cached views, and of objects in all of them. The least recently used are evicted.
+/// Maximum number of cached views. The least recently used are evicted.
 const VIEWS_MAX: usize = 1_024;
-const VIEW_OBJECTS_MAX: usize = 2_000_000;
 /// Maximum number and total size of cached lists.
 const LISTS_MAX: usize = 1_024;
 const LIST_BYTES_MAX: usize = 64 << 20;
 /// Idle time before eviction, long enough for a daily download to hit the cache.
 const IDLE_S_MAX: u64 = 26 * 3_600;
 
-/// The properties of a request that determine which objects and sightings it sees.
+/// A set of rights: everything about a request that policy decides on. Policy never learns the organisation.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct ViewCacheKey {
-    pub(super) client: Client,
-    pub(super) organisation: ObjectUuid,
-    pub(super) surface: ExportSurface,
+    client: Client,
+    has_assets: bool,
+    surface: ExportSurface,
 }
 
-type SharedView = Arc<Mutex<BlockListView>>;
+impl ViewCacheKey {
+    pub(super) fn of(reader: &Reader<'_>) -> Self {
+        let principal = reader.principal();
+        Self { client: principal.client.clone(), has_assets: principal.assets.is_some(), surface: reader.surface() }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct SharedView {
+    /// Requests queue here before they take a read permit, so that all pollers of a cold view occupy only one.
+    pub(super) queue: Arc<tokio::sync::Mutex<()>>,
+    pub(super) view: Mutex<BlockListView>,
+}
 
 /// The cache key of a list. Kinds of client never share a list: a fast response would tell one that the other sees the same data.
 #[derive(PartialEq, Eq, Hash)]
@@ -42,15 +55,16 @@ pub(super) struct ListKey {
 }
 
 pub(super) struct BlockListCache {
-    /// Each view with its object count.
-    views: moka::sync::Cache<ViewCacheKey, (SharedView, usize)>,
+    views: moka::sync::Cache<ViewCacheKey, Arc<SharedView>>,
+    pub(super) pap_findings: moka::sync::Cache<(ViewCacheKey, BlockListFilter), PapFinding>,
     lists: moka::sync::Cache<ListKey, Arc<MergedBlockList>>,
 }
 
 impl Default for BlockListCache {
     fn default() -> Self {
         Self {
-            views: lru(VIEWS_MAX, VIEW_OBJECTS_MAX, |view: &(SharedView, usize)| view.1),
+            views: lru(VIEWS_MAX, VIEWS_MAX, |_| 1),
+            pap_findings: lru(LISTS_MAX, LISTS_MAX, |_| 1),
             lists: lru(LISTS_MAX, LIST_BYTES_MAX, |list: &Arc<MergedBlockList>| list.bytes()),
         }
     }
@@ -72,15 +86,14 @@ where
 }
 
 impl BlockListCache {
-    pub(super) fn view(&self, audience: &ViewCacheKey) -> SharedView {
-        self.views.get_with_by_ref(audience, Default::default).0
+    pub(super) fn view(&self, rights: &ViewCacheKey) -> Arc<SharedView> {
+        self.views.get_with_by_ref(rights, Arc::default)
     }
 
-    /// Updates a view's weight. An evicted view is not reinserted, because it may have missed a call to [`Self::forget`].
-    pub(super) fn set_view_size(&self, audience: ViewCacheKey, objects: usize) {
-        let entry = self.views.entry(audience);
-        entry.and_compute_with(|cached| cached.map_or(Op::Nop, |cached| Op::Put((cached.into_value().0, objects))));
-        self.views.run_pending_tasks();
+    /// The numbers of cached views and lists.
+    #[cfg(test)]
+    pub(super) fn sizes(&self) -> (usize, usize) {
+        (self.views.iter().count(), self.lists.iter().count())
     }
 
     /// Returns the cached list if it is still valid at `now`, and otherwise builds one with `make`.
@@ -106,41 +119,12 @@ impl BlockListCache {
 
     /// Removes these objects' values from memory, including from views and lists that are never requested again.
     pub(super) fn forget(&self, objects: &BTreeSet<ObjectUuid>) {
-        for (_, (shared, _)) in &self.views {
-            let mut view = shared.lock();
+        for (_, shared) in &self.views {
+            let mut view = shared.view.lock();
             objects.iter().for_each(|object| view.forget(object));
         }
         let affected = self.lists.iter().filter(|(_, list)| list.objects().any(|object| objects.contains(object)));
         affected.for_each(|(key, _)| self.lists.invalidate(&*key));
         self.free_evicted();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use cresset_policy::ClientKind;
-
-    use super::*;
-
-    #[test]
-    fn a_growing_view_evicts_the_least_recently_used_and_an_oversized_one_is_kept() {
-        let cache = BlockListCache::default();
-        let audience = |number: u8| ViewCacheKey {
-            client: Client::new(ClientKind::Organisation),
-            organisation: ObjectUuid([number; 16]),
-            surface: ExportSurface::BlockList,
-        };
-        let request = |number: u8, objects: usize| {
-            let view = cache.view(&audience(number));
-            cache.set_view_size(audience(number), objects);
-            view
-        };
-        let cached = || [0, 1, 2].map(|number| cache.views.contains_key(&audience(number)));
-        let views = [0, 1, 0, 2].map(|number| request(number, VIEW_OBJECTS_MAX / 2));
-        assert!(Arc::ptr_eq(&views[0], &views[2]));
-        cache.set_view_size(audience(1), 1);
-        assert_eq!(cached(), [true, false, true]);
-        request(2, VIEW_OBJECTS_MAX + 1);
-        assert_eq!(cached(), [false, false, true]);
     }
 }

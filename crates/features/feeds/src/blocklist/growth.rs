@@ -34,11 +34,11 @@ pub(super) fn apply_growth_limit(
             part.standing = ListingStatus::Rejected;
         } else if part.stored <= source.accepted_until {
             accepted.push(part);
-        } else if part.table.listable > 0 {
+        } else if part.listable_count() > 0 {
             recent.push(part);
         }
     }
-    if recent.iter().map(|part| part.table.listable).sum::<usize>() <= source.limit.unwrap_or(GROWTH_LIMIT_MIN) {
+    if recent.iter().map(|part| part.listable_count()).sum::<usize>() <= source.limit.unwrap_or(GROWTH_LIMIT_MIN) {
         return Ok(());
     }
     recent.iter_mut().try_for_each(|part| find_base(part))?;

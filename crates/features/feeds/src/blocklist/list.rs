@@ -4,51 +4,34 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cresset_hub::detection::{ExclusionReason, IndicatorReport, assess};
+use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::BlockListSyntax;
 use cresset_protocol::domain::NATIVE;
-use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::ids::ObjectUuid;
 
-use super::part::{BlockListObject, ListingStatus};
-use super::table::{BlockValueRow, BlockValueTable};
+use super::filter::{BlockListFilter, ValueKey};
+use super::part::BlockListObject;
+use super::table::{BlockValueRow, BlockValueTable, Prefix, prefix};
+use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 
+/// Scores fall with time, so a ranked list is sorted again after this many seconds.
+const RANKED_AGE_MAX_S: u64 = 3_600;
 const DIGEST_BLOCK_BYTES: usize = 64 << 10;
 /// Rows prefetched at a time, chosen to fit in the L1 cache.
 const PREFETCH_ROWS: usize = 128;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct BlockListFilter {
-    pub(super) syntax: BlockListSyntax,
-    /// The value types to include. Empty means all.
-    pub(super) kinds: Vec<String>,
-    pub(super) span_s: Option<u64>,
-    pub(super) tlp: Tlp,
-    pub(super) min_score: u8,
-}
-
-/// Values of the wanted kinds and labels that a list leaves out, by reason.
-#[derive(Default)]
-pub(super) struct ExclusionCounts {
-    pub(super) benign: usize,
-    pub(super) invalid: usize,
-    pub(super) low_score: usize,
-    pub(super) not_recent: usize,
-    pub(super) waiting: usize,
-    pub(super) rejected: usize,
-}
-
 /// A block list stored as references into per-object value tables: eight bytes per entry, however long its text.
 pub(super) struct MergedBlockList {
-    pub(super) syntax: BlockListSyntax,
-    pub(super) strictest: Tlp,
-    pub(super) left_out: ExclusionCounts,
+    pub(super) filter: BlockListFilter,
+    pub(super) counts: OutcomeCounts,
     /// A digest of the entries, identical in every process.
     pub(super) digest: [u8; 32],
     /// The period during which no entry expires or becomes valid.
     pub(super) valid: Range<u64>,
     tables: Vec<Arc<BlockValueTable>>,
     entries: Vec<TableRowRef>,
+    /// The rank of each entry; empty unless the list is ranked.
+    ranks: Vec<Rank>,
 }
 
 #[derive(Clone, Copy)]
@@ -57,35 +40,11 @@ struct TableRowRef {
     row: u32,
 }
 
-/// The first 16 bytes of a value, which settle most comparisons without reading its table.
-type Prefix = (u64, u64);
-
-#[derive(Clone, Copy)]
-struct CandidateReport<'a> {
-    position: TableRowRef,
-    row: &'a BlockValueRow,
-    pattern: &'a str,
-    hub: Option<&'a HubId>,
-    report: IndicatorReport,
-    standing: ListingStatus,
-}
-
-impl BlockListFilter {
-    pub(super) fn has_kind(&self, kind: &str) -> bool {
-        self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == kind)
-    }
-
-    /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
-    fn concerns(&self, row: &BlockValueRow) -> bool {
-        self.has_kind(row.form.kind())
-            && (self.syntax == BlockListSyntax::Suricata || row.form.variant(self.syntax).is_some())
-    }
-}
-
 impl MergedBlockList {
     pub(super) fn new<'a>(
         parts: impl Iterator<Item = &'a BlockListObject>,
         filter: &BlockListFilter,
+        guard: &Guard,
         now: u64,
     ) -> Self {
         let parts: Vec<&BlockListObject> = parts.filter(|part| !part.table.rows.is_empty()).collect();
@@ -93,21 +52,22 @@ impl MergedBlockList {
             let part = *parts.get(position.table as usize)?;
             Some((part, part.table.rows.get(position.row as usize)?))
         };
-        let value = |position: TableRowRef| locate(position).map(|(part, row)| (part.table.text(row), row.form.kind()));
+        let value = |position: TableRowRef| locate(position).map(|(part, row)| filter.key(&part.table, row));
         let mut sorted = positions(&parts, filter);
         // Each table is already sorted, and the stable sort merges such runs efficiently.
         sorted.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| value(one.1).cmp(&value(other.1))));
         let mut list = Self {
-            syntax: filter.syntax,
-            strictest: Tlp::Clear,
-            left_out: ExclusionCounts::default(),
+            filter: filter.clone(),
+            counts: OutcomeCounts::default(),
             digest: [0; 32],
             valid: now..u64::MAX,
             tables: parts.iter().map(|part| part.table.clone()).collect(),
             entries: Vec::new(),
+            ranks: Vec::new(),
         };
         let mut candidates = Vec::new();
         let mut digest = BlockListHasher::default();
+        let mut ranked = Vec::<(Rank, TableRowRef)>::new();
         let mut done = 0;
         let mut prefetched = 0;
         for same in sorted.chunk_by(|one, other| one.0 == other.0 && value(one.1) == value(other.1)) {
@@ -119,22 +79,40 @@ impl MergedBlockList {
             done += same.len();
             candidates.clear();
             candidates.extend(same.iter().filter_map(|&(_, position)| {
-                let (part, row) = locate(position)?;
-                let at = position.row as usize;
-                let pattern = part.table.pattern(row);
-                let hub = (!part.table.is_anonymous).then_some(&part.origin);
-                let report = part.report(at, row);
-                Some(CandidateReport { position, row, pattern, hub, report, standing: part.standing_of(at) })
+                Candidate::new(position, parts.get(position.table as usize).copied()?, position.row as usize)
             }));
-            let before = list.len();
-            list.decide(&mut candidates, filter, now);
-            for (table, row) in list.rows(list.entries.get(before..).unwrap_or_default()) {
-                digest.add(table, row, filter.syntax);
+            let verdict = Verdict::of(&mut candidates, filter, guard, now);
+            list.counts.add(verdict.outcome);
+            list.valid.end = list.valid.end.min(verdict.until);
+            for entry in &candidates {
+                if filter.is_ranked {
+                    ranked.push((verdict.rank, entry.source));
+                } else {
+                    list.entries.push(entry.source);
+                    digest.add(&entry.part.table, entry.row, filter);
+                }
             }
         }
+        if filter.is_ranked {
+            // The sort is stable, so ties stay in alphabetical order.
+            ranked.sort_by_key(|(rank, _)| *rank);
+            (list.ranks, list.entries) = ranked.into_iter().unzip();
+            list.rows(&list.entries).for_each(|(table, row)| digest.add(table, row, filter));
+            list.valid.end = list.valid.end.min(now + RANKED_AGE_MAX_S);
+        }
         list.entries.shrink_to_fit();
-        list.digest = digest.finish(list.syntax, list.strictest);
+        list.digest = digest.finish();
         list
+    }
+
+    /// The entries of a value with this rank. If there are none, the empty range at which they would be.
+    pub(super) fn entries_of(&self, rank: Rank, key: ValueKey<'_>) -> Range<usize> {
+        let start = self.ranks.partition_point(|it| *it < rank);
+        let end = if self.filter.is_ranked { self.ranks.partition_point(|it| *it <= rank) } else { self.len() };
+        let tied = self.entries.get(start..end).unwrap_or_default();
+        let key_at = |position: &TableRowRef| self.row(*position).map(|(table, row)| self.filter.key(table, row));
+        let before = tied.partition_point(|it| key_at(it) < Some(key));
+        start + before..start + tied.partition_point(|it| key_at(it) <= Some(key))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -143,19 +121,18 @@ impl MergedBlockList {
 
     /// Memory used by the list, excluding the shared tables.
     pub(super) fn bytes(&self) -> usize {
-        size_of_val(self.entries.as_slice()) + size_of_val(self.tables.as_slice())
+        size_of_val(self.entries.as_slice()) + size_of_val(self.ranks.as_slice()) + size_of_val(self.tables.as_slice())
     }
 
     pub(super) fn objects(&self) -> impl Iterator<Item = &ObjectUuid> {
         self.tables.iter().map(|table| &table.object.uuid)
     }
 
-    pub(super) fn write(&self, first: usize, count: usize, lines: &mut String) {
-        let entries = self.entries.get(first..).unwrap_or_default();
-        for positions in entries.get(..count).unwrap_or(entries).chunks(PREFETCH_ROWS) {
+    pub(super) fn write(&self, entries: Range<usize>, lines: &mut String) {
+        for positions in self.entries.get(entries).unwrap_or_default().chunks(PREFETCH_ROWS) {
             self.prefetch(positions);
             for (table, row) in self.rows(positions) {
-                self.syntax.write(row.form, table.text(row), table.pattern(row), lines);
+                self.filter.write(table, row, lines);
             }
         }
     }
@@ -169,56 +146,12 @@ impl MergedBlockList {
         &'a self,
         positions: impl IntoIterator<Item = &'a TableRowRef>,
     ) -> impl Iterator<Item = (&'a BlockValueTable, &'a BlockValueRow)> {
-        positions.into_iter().filter_map(|position| {
-            let table: &BlockValueTable = self.tables.get(position.table as usize)?;
-            Some((table, table.rows.get(position.row as usize)?))
-        })
+        positions.into_iter().filter_map(|position| self.row(*position))
     }
 
-    /// Adds the entries for one value, or counts it under the reason for its exclusion.
-    fn decide(&mut self, candidates: &mut Vec<CandidateReport<'_>>, filter: &BlockListFilter, now: u64) {
-        let released = candidates.iter().filter(|it| it.standing == ListingStatus::Listed);
-        let assessment = assess(released.map(|it| (it.hub, it.report)), now);
-        candidates.retain(|it| it.row.tlp <= filter.tlp && it.row.form.variant(filter.syntax).is_some());
-        if candidates.is_empty() {
-            return;
-        }
-        candidates.retain(|it| !it.row.is_benign);
-        if candidates.is_empty() {
-            self.left_out.benign += 1;
-            return;
-        }
-        if candidates.iter().all(|it| it.standing != ListingStatus::Listed) {
-            let is_rejected = candidates.iter().all(|it| it.standing == ListingStatus::Rejected);
-            *(if is_rejected { &mut self.left_out.rejected } else { &mut self.left_out.waiting }) += 1;
-            return;
-        }
-        candidates.retain(|it| it.standing == ListingStatus::Listed && it.report.is_valid(now));
-        let recent_until =
-            filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
-        self.valid.end = self.valid.end.min(assessment.changes_at(filter.min_score).unwrap_or(u64::MAX));
-        match assessment.exclusion(filter.min_score) {
-            Some(ExclusionReason::LowScore { .. }) => self.left_out.low_score += 1,
-            Some(_) => self.left_out.invalid += 1,
-            None if candidates.is_empty() => self.left_out.invalid += 1,
-            None if recent_until <= now => self.left_out.not_recent += 1,
-            None => {
-                self.valid.end = self.valid.end.min(recent_until);
-                self.add(candidates);
-            }
-        }
-    }
-
-    fn add(&mut self, candidates: &mut Vec<CandidateReport<'_>>) {
-        let syntax = self.syntax;
-        self.strictest = candidates.iter().map(|it| it.row.tlp).fold(self.strictest, Tlp::max);
-        if syntax == BlockListSyntax::Suricata {
-            candidates.sort_unstable_by_key(|it| (it.row.form.variant(syntax), it.pattern));
-            candidates.dedup_by_key(|it| (it.row.form.variant(syntax), it.pattern));
-            self.entries.extend(candidates.iter().map(|it| it.position));
-        } else {
-            self.entries.extend(candidates.iter().max_by_key(|it| it.row.form.variant(syntax)).map(|it| it.position));
-        }
+    fn row(&self, position: TableRowRef) -> Option<(&BlockValueTable, &BlockValueRow)> {
+        let table: &BlockValueTable = self.tables.get(position.table as usize)?;
+        Some((table, table.rows.get(position.row as usize)?))
     }
 }
 
@@ -229,10 +162,11 @@ struct BlockListHasher {
 }
 
 impl BlockListHasher {
-    fn add(&mut self, table: &BlockValueTable, row: &BlockValueRow, syntax: BlockListSyntax) {
+    fn add(&mut self, table: &BlockValueTable, row: &BlockValueRow, filter: &BlockListFilter) {
+        let syntax = filter.syntax;
         let pattern = if syntax == BlockListSyntax::Suricata { table.pattern(row) } else { "" };
         // 0xFF is a safe separator, because it never occurs in UTF-8.
-        for field in [table.text(row), pattern] {
+        for field in [filter.text(table, row), pattern] {
             self.block.extend_from_slice(field.as_bytes());
             self.block.push(u8::MAX);
         }
@@ -243,25 +177,16 @@ impl BlockListHasher {
         }
     }
 
-    fn finish(self, syntax: BlockListSyntax, strictest: Tlp) -> [u8; 32] {
-        // Hash the software version too, because another release may format the same entries differently.
-        let end = format!("{} {syntax:?} {strictest}", env!("CARGO_PKG_VERSION"));
-        NATIVE.digest(&[self.chained.as_slice(), self.block.as_slice(), end.as_bytes()])
+    fn finish(self) -> [u8; 32] {
+        NATIVE.digest(&[self.chained.as_slice(), self.block.as_slice()])
     }
 }
 
 fn positions(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<(Prefix, TableRowRef)> {
     let mut all = Vec::with_capacity(parts.iter().map(|part| part.table.rows.len()).sum());
     for (part, table) in parts.iter().zip(0_u32..) {
-        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.concerns(row));
-        all.extend(rows.map(|(content, row)| (prefix(part.table.text(content)), TableRowRef { table, row })));
+        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.concerns(row.form));
+        all.extend(rows.map(|(content, row)| (prefix(filter.text(&part.table, content)), TableRowRef { table, row })));
     }
     all
-}
-
-fn prefix(text: &str) -> Prefix {
-    let mut bytes = [0_u8; 16];
-    bytes.iter_mut().zip(text.bytes()).for_each(|(to, from)| *to = from);
-    let number = u128::from_be_bytes(bytes);
-    ((number >> 64) as u64, number as u64)
 }

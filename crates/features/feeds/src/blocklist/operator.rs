@@ -6,12 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cresset_api::reading::internal_principal;
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader, RemovedVersion};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane, Reader, RemovedVersion};
 use cresset_hub::error::ServiceError;
-use cresset_interop::blocklist::BlockListForm;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::object::marking::Tlp;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -63,11 +61,7 @@ impl BlockLists {
         let request = Arc::new(());
         let guard = self.context.publisher.benign.guard();
         let reader = self.own_reader(Arc::downgrade(&request));
-        let probe = PapExclusionCheck {
-            formats: self.context.access.formats(),
-            guard: &guard,
-            wants: |_: BlockListForm, _: Tlp| true,
-        };
+        let probe = PapExclusionCheck { guard: &guard, filter: None };
         let mut is_withheld = false;
         for listed in reader.without_pap().newest(PAP_SAMPLE)? {
             if probe.has_values(&reader, &listed.handle)? {
@@ -145,7 +139,7 @@ impl BlockLists {
             let request = Arc::new(());
             let began = Instant::now();
             let wanted = Arc::downgrade(&request);
-            let mut checking = tokio::task::spawn_blocking(move || lists.check(wanted));
+            let mut checking = tokio::task::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check(wanted)));
             let checked = stop.run_until_cancelled(&mut checking).await;
             match checked {
                 Some(Ok(Err(error))) => tracing::warn!(%error, "cannot check the growth of block lists"),
@@ -168,7 +162,7 @@ impl BlockLists {
         }
     }
 
-    /// Preloads new objects. Also records objects older than the growth window as accepted, so that they are not held back later
+    /// Preloads new objects. Also records versions older than the growth window as accepted, so that they are not held back later
     /// when the source's older objects are removed.
     pub(super) fn check(&self, request: Weak<()>) -> Result<(), ServiceError> {
         let now = self.now();
@@ -178,7 +172,8 @@ impl BlockLists {
         let is_due = |hub: &HubId, parts: &[&BlockListObject]| {
             let accepted_until = decisions.of(hub).accepted_until;
             parts.iter().all(|part| !matches!(part.standing, ListingStatus::Waiting(_)))
-                && parts.iter().any(|part| accepted_until < part.stored && part.stored <= settled)
+                && accepted_until < settled
+                && parts.iter().any(|part| accepted_until < part.stored)
         };
         let due = self.with_own_view(request, |view| {
             self.sources(view, false);
@@ -198,7 +193,7 @@ impl BlockLists {
             return Ok(None);
         }
         let mut view = self.own_view.lock();
-        self.refresh(&mut view, &self.own_reader(request))?;
+        view.refresh(&self.inputs(&self.own_reader(request))?)?;
         Ok(Some(read(&view)))
     }
 
@@ -237,7 +232,7 @@ impl BlockLists {
 
 fn by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
     let mut all = BTreeMap::<HubId, Vec<&BlockListObject>>::new();
-    for part in view.parts.values().filter(|part| part.table.listable > 0) {
+    for part in view.parts.values().filter(|part| part.listable_count() > 0) {
         all.entry(part.origin).or_default().push(part);
     }
     all
@@ -248,7 +243,7 @@ fn summarise(parts: &[&BlockListObject]) -> SourceStatus {
     let mut status = SourceStatus::default();
     for part in parts {
         let withheld = if part.standing == ListingStatus::Listed { 0 } else { part.added().count() };
-        status.values += part.table.listable - withheld;
+        status.values += part.listable_count() - withheld;
         match part.standing {
             ListingStatus::Listed => {}
             ListingStatus::Rejected => status.rejected += withheld,

@@ -1,33 +1,68 @@
 //! Detects whether a block list is empty because PAP (Permissible Actions Protocol) labels forbid blocking.
 
-use std::collections::BTreeSet;
-
-use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Reader};
-use cresset_interop::Formats;
+use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint, Reader};
 use cresset_interop::benign::Guard;
-use cresset_interop::blocklist::BlockListForm;
-use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::table::BlockValueTable;
+use super::extract::{BlockListExtract, ExtractedValue};
+use super::filter::BlockListFilter;
 
-/// The types and labels of an object's blockable values, without the values themselves.
-struct BlockableValueTypes(BTreeSet<(BlockListForm, Tlp)>);
-
-impl Memo for BlockableValueTypes {
-    fn bytes(&self) -> usize {
-        self.0.len() * size_of::<(BlockListForm, Tlp)>()
-    }
+/// The result of a search for an object that PAP keeps out of a list. It spares the next poll a pass over all objects.
+#[derive(Clone)]
+pub(super) struct PapFinding {
+    pub(super) withheld: Option<ObjectHandle>,
+    checkpoint: ReadCheckpoint,
+    guard_generation: u64,
 }
 
-pub(super) struct PapExclusionCheck<'a, F> {
-    pub(super) formats: &'a Formats,
+pub(super) struct PapExclusionCheck<'a> {
     pub(super) guard: &'a Guard,
-    /// Whether the list would include a value of this type and label.
-    pub(super) wants: F,
+    /// `None` matches all values.
+    pub(super) filter: Option<&'a BlockListFilter>,
 }
 
-impl<F: Fn(BlockListForm, Tlp) -> bool> PapExclusionCheck<'_, F> {
+impl PapExclusionCheck<'_> {
+    /// Looks for a withheld object that was stored at or after `since`. If `earlier` still holds, only changes are searched.
+    pub(super) fn search(
+        &self,
+        reader: &Reader<'_>,
+        since: u64,
+        earlier: Option<PapFinding>,
+    ) -> Result<PapFinding, StoreError> {
+        let guard_generation = self.guard.generation();
+        let earlier = earlier.filter(|it| it.guard_generation == guard_generation);
+        let (checkpoint, changed) = reader.changed_since(earlier.as_ref().map(|it| &it.checkpoint))?;
+        let withheld = match (changed, earlier.and_then(|it| it.withheld)) {
+            (Some(changed), Some(known)) if known.stored.0 >= since && !changed.contains(&known.object.uuid) => {
+                Some(known)
+            }
+            (Some(changed), None) => {
+                self.first_withheld(reader, since, changed.iter().filter_map(|uuid| reader.current(uuid).transpose()))?
+            }
+            _ => self.first_withheld(
+                reader,
+                since,
+                reader.scan(&Query { stored: since..=u64::MAX, ..Query::default() }),
+            )?,
+        };
+        Ok(PapFinding { withheld, checkpoint, guard_generation })
+    }
+
+    fn first_withheld(
+        &self,
+        reader: &Reader<'_>,
+        since: u64,
+        handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
+    ) -> Result<Option<ObjectHandle>, StoreError> {
+        for handle in handles {
+            let handle = handle?;
+            if handle.stored.0 >= since && self.is_withheld(reader, &handle)? {
+                return Ok(Some(handle));
+            }
+        }
+        Ok(None)
+    }
+
     /// Whether the object has matching values that the reader may read, but PAP excludes all of them.
     pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let lenient = reader.without_pap();
@@ -39,11 +74,11 @@ impl<F: Fn(BlockListForm, Tlp) -> bool> PapExclusionCheck<'_, F> {
     }
 
     pub(super) fn has_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        let sorts = reader.derive(handle, |authorised: AuthorisedView| {
-            let table = BlockValueTable::new(&authorised, self.formats, self.guard);
-            let blockable = table.rows.iter().filter(|row| !row.is_benign);
-            Some(BlockableValueTypes(blockable.map(|row| (row.form, row.tlp)).collect()))
-        })?;
-        Ok(sorts.is_some_and(|sorts| sorts.0.iter().any(|(form, tlp)| (self.wants)(*form, *tlp))))
+        let matches = |value: &ExtractedValue| {
+            let form = value.form();
+            self.filter.is_none_or(|filter| filter.concerns(form) && filter.admits(form, value.tlp))
+                && !form.is_benign(&value.text, self.guard)
+        };
+        Ok(reader.extract::<BlockListExtract>(handle)?.is_some_and(|extracted| extracted.rows.iter().any(matches)))
     }
 }

@@ -7,7 +7,7 @@ use cresset_hub::detection::IndicatorReport;
 use cresset_protocol::ids::HubId;
 use cresset_provenance::objects::ObjectRef;
 
-use super::table::{BlockValueRow, BlockValueTable};
+use super::table::{BenignRows, BlockValueRow, BlockValueTable};
 
 /// Whether an object version's new values are in the block lists, or kept out by the daily growth limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -34,6 +34,7 @@ pub(super) struct LastAcceptedVersion {
 
 pub(super) struct BlockListObject {
     pub(super) table: Arc<BlockValueTable>,
+    pub(super) benign: Arc<BenignRows>,
     pub(super) origin: HubId,
     pub(super) stored: u64,
     /// The index of each table row that has sightings, ascending, with the indicator's report including those sightings.
@@ -58,9 +59,14 @@ impl BlockListObject {
         if self.is_in_base(at) { ListingStatus::Listed } else { self.standing }
     }
 
+    /// The number of rows that are not benign.
+    pub(super) fn listable_count(&self) -> usize {
+        self.table.rows.len() - self.benign.count()
+    }
+
     /// The rows that are not benign, each with whether the last accepted version has its value too.
     pub(super) fn listable(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
-        let rows = self.table.rows.iter().enumerate().filter(|(_, row)| !row.is_benign);
+        let rows = self.table.rows.iter().enumerate().filter(|(at, _)| !self.benign.contains(*at));
         rows.map(|(at, row)| (row, self.is_in_base(at)))
     }
 

@@ -11,7 +11,8 @@ use cresset_gateway::body::LazyBodyMarker;
 use cresset_protocol::domain::NATIVE;
 use futures::{StreamExt, stream};
 
-use super::list::MergedBlockList;
+use super::served::ServedBlockList;
+use super::verdict::Outcome;
 
 /// Entries per body chunk, and the number of chunks rendered ahead of the client.
 const CHUNK_ENTRIES: usize = 2_048;
@@ -25,7 +26,7 @@ const PAP_NOTICE: &str = "Indicators without PAP:GREEN or PAP:CLEAR may not be b
     The hub's operator can allow it for those that state none: under [national.default_pap], set \"*\" = \"green\".";
 
 pub(super) struct BlockListResponse<'a> {
-    pub(super) list: Arc<MergedBlockList>,
+    pub(super) list: ServedBlockList,
     pub(super) is_withheld_by_pap: bool,
     pub(super) has_comments: bool,
     pub(super) known_etags: &'a [HeaderValue],
@@ -36,20 +37,22 @@ impl BlockListResponse<'_> {
     pub(super) fn respond(self) -> Response {
         let notices = self.notices();
         let list = self.list;
-        let comments = notices.iter().filter(|_| self.has_comments).map(|notice| list.syntax.comment(notice));
+        let comments = notices.iter().filter(|_| self.has_comments).map(|notice| list.syntax().comment(notice));
         let comments: String = comments.collect();
         // The ETag is weak, because it ignores the serial number of an RPZ zone.
-        let digest = NATIVE.digest(&[list.digest.as_slice(), comments.as_bytes()]);
+        let digest = NATIVE.digest(&[list.digest().as_slice(), comments.as_bytes()]);
         let etag = format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()));
         let is_known = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
+        let skipped = list.counts.get(Outcome::Benign) + list.counts.get(Outcome::UnsafeWithoutScheme);
         let headers = [
             (ETAG, format!("W/{etag}")),
             (CACHE_CONTROL, "private, no-cache".to_owned()),
             (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
-            (RESULT_COUNT, list.len().to_string()),
-            (HeaderName::from_static("x-skipped-elements-count"), list.left_out.benign.to_string()),
-            (HeaderName::from_static("x-waiting-count"), list.left_out.waiting.to_string()),
-            (HeaderName::from_static("x-tlp"), list.strictest.to_string()),
+            (RESULT_COUNT, list.len.to_string()),
+            (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
+            (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
+            (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
+            (HeaderName::from_static("x-tlp"), list.counts.strictest().to_string()),
         ];
         let withheld = self.is_withheld_by_pap.then_some([("x-withheld-by", "PAP")]);
         let notice = (!notices.is_empty()).then(|| [("x-cresset-notice", notices.join(" "))]);
@@ -57,46 +60,50 @@ impl BlockListResponse<'_> {
             return (StatusCode::NOT_MODIFIED, headers, withheld, notice, ()).into_response();
         }
         // Serial numbers wrap around (RFC 1982).
-        let mut start = list.syntax.heading(list.strictest, self.now as u32) + &comments;
-        if list.len() < STREAMED_ENTRIES_MIN {
-            list.write(0, list.len(), &mut start);
+        let mut start = list.syntax().heading(list.counts.strictest(), self.now as u32) + &comments;
+        if list.len < STREAMED_ENTRIES_MIN {
+            list.write(0, list.len, &mut start);
             return (headers, withheld, notice, start).into_response();
         }
         let memory = LazyBodyMarker(list.bytes() + CHUNKS_BYTES);
-        let mut response = (headers, withheld, notice, streamed(start, list)).into_response();
+        let mut response = (headers, withheld, notice, streamed(start, Arc::new(list))).into_response();
         response.extensions_mut().insert(memory);
         response
     }
 
     /// Explains why the list is empty or incomplete. Counts only visible values, and names no source, which may be anonymous.
     fn notices(&self) -> Vec<String> {
-        let left_out = &self.list.left_out;
+        let counts = &self.list.counts;
         let mut notices = Vec::new();
         let counted = |(count, reason): (usize, &str)| (count > 0).then(|| format!("Values that {reason}: {count}."));
-        if self.list.len() == 0 {
+        if self.list.len == 0 {
             notices.push("The list is empty.".to_owned());
             notices.extend(self.is_withheld_by_pap.then(|| PAP_NOTICE.to_owned()));
             let reasons = [
-                (left_out.benign, "are known as benign"),
-                (left_out.invalid, "are not valid now, or were reported as false positives"),
-                (left_out.low_score, "have a score below min_score"),
-                (left_out.not_recent, "are older than `last`"),
-                (left_out.rejected, "the hub's operator has rejected"),
+                (counts.get(Outcome::Benign), "are known as benign"),
+                (counts.get(Outcome::UnsafeWithoutScheme), "would match too much without their scheme"),
+                (counts.get(Outcome::Invalid), "are not valid now, or were reported as false positives"),
+                (counts.get(Outcome::LowScore), "have a score below min_score"),
+                (counts.get(Outcome::NotRecent), "are older than `last`"),
+                (counts.get(Outcome::Rejected), "the hub's operator has rejected"),
             ];
             notices.extend(reasons.into_iter().filter_map(counted));
-            if notices.len() == 1 && left_out.waiting == 0 {
+            if notices.len() == 1 && counts.get(Outcome::Waiting) == 0 {
                 notices.push(
                     "This account sees no detection indicator that matches the format and the parameters.".to_owned(),
                 );
             }
         }
-        notices.extend(counted((left_out.waiting, "wait for the hub's operator, because their source grew suddenly")));
+        notices.extend(counted((
+            counts.get(Outcome::Waiting),
+            "wait for the hub's operator, because their source grew suddenly",
+        )));
         notices
     }
 }
 
-fn streamed(mut start: String, list: Arc<MergedBlockList>) -> Body {
-    let chunks = stream::iter((0..list.len()).step_by(CHUNK_ENTRIES)).map(move |first| {
+fn streamed(mut start: String, list: Arc<ServedBlockList>) -> Body {
+    let chunks = stream::iter((0..list.len).step_by(CHUNK_ENTRIES)).map(move |first| {
         let list = list.clone();
         let mut lines = std::mem::take(&mut start);
         tokio::task::spawn_blocking(move || {

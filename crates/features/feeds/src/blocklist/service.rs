@@ -1,24 +1,26 @@
 //! Builds the block list for a request, reusing cached data that is still current.
 
-use std::sync::Arc;
+use std::sync::Weak;
 
 use axum::http::StatusCode;
 use cresset_gateway::{GatewayContext, HttpError};
-use cresset_hub::access::{Query, Reader};
+use cresset_hub::access::{OutputTarget, Principal, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::time;
-use cresset_interop::blocklist::BlockListForm;
-use cresset_protocol::object::marking::Tlp;
 use parking_lot::Mutex;
+use tokio::sync::OwnedMutexGuard;
 
 use super::cache::{BlockListCache, ListKey, ViewCacheKey};
 use super::decisions::GrowthDecisionStore;
-use super::list::{BlockListFilter, MergedBlockList};
+use super::filter::BlockListFilter;
+use super::list::MergedBlockList;
+use super::loader::ViewRefreshInputs;
 use super::pap::PapExclusionCheck;
+use super::registry::ValueTableRegistry;
+use super::served::ServedBlockList;
 use super::status::SourceStatus;
-use super::table::ValueTableRegistry;
-use super::view::{BlockListView, VALUES_MAX, ViewRefreshInputs};
+use super::view::{BlockListView, VALUES_MAX};
 
 /// The block lists of a hub. Its methods block.
 pub struct BlockLists {
@@ -44,26 +46,44 @@ impl BlockLists {
         }
     }
 
-    pub(super) fn list(
+    /// Waits until the earlier requests with the same rights are served.
+    pub(super) async fn queue(&self, principal: Principal, output: OutputTarget) -> OwnedMutexGuard<()> {
+        let rights = ViewCacheKey::of(&self.context.access.reader(principal, output, Weak::new()).for_equal_rights());
+        let queue = self.cache.view(&rights).queue.clone();
+        queue.lock_owned().await
+    }
+
+    pub(super) fn list(&self, reader: &Reader<'_>, filter: &BlockListFilter) -> Result<ServedBlockList, HttpError> {
+        let mut reader = reader.clone();
+        loop {
+            let rights = ViewCacheKey::of(&reader.for_equal_rights());
+            let shared = self.cache.view(&rights);
+            let mut view = shared.view.lock();
+            // After waiting for the lock, the reader could revert the view to an older policy. A newer one may need another view.
+            reader = reader.refreshed();
+            if ViewCacheKey::of(&reader.for_equal_rights()) == rights {
+                return self.list_from(&mut view, &reader, filter);
+            }
+        }
+    }
+
+    fn list_from(
         &self,
+        view: &mut BlockListView,
         reader: &Reader<'_>,
         filter: &BlockListFilter,
-    ) -> Result<Arc<MergedBlockList>, HttpError> {
-        let client = &reader.principal().client;
-        let organisation = reader.principal().organisation;
-        let audience = ViewCacheKey { client: client.clone(), organisation, surface: reader.surface() };
-        let shared = self.cache.view(&audience);
-        let mut view = shared.lock();
+    ) -> Result<ServedBlockList, HttpError> {
+        let common = reader.for_equal_rights();
+        let client = &common.principal().client;
+        let inputs = self.inputs(&common)?;
+        let guard = inputs.guard.clone();
         let earlier = view.digest;
-        // Refresh the reader too: after waiting for the lock, it could otherwise revert the view to an older policy.
-        let refreshed = self.refresh(&mut view, &reader.refreshed());
-        self.cache.set_view_size(audience, view.parts.len());
-        refreshed?;
+        view.refresh(&inputs)?;
         if view.digest != earlier {
             self.cache.drop_lists(client, earlier);
         }
         let now = self.now();
-        if since(filter, now) < view.complete_since {
+        if filter.since(now) < view.complete_since {
             let message = format!(
                 "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
                 time(view.complete_since)
@@ -71,8 +91,10 @@ impl BlockLists {
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
-        let list = self.cache.list(key, now, || MergedBlockList::new(view.parts.values(), filter, now));
-        if list.len() > 0 {
+        let shared = self.cache.list(key, now, || MergedBlockList::new(view.parts.values(), filter, &guard, now));
+        view.overlays.refresh_assets(&ViewRefreshInputs { reader, ..inputs }, &view.parts)?;
+        let list = ServedBlockList::new(shared, view, &reader.principal().organisation, &guard, now);
+        if list.len > 0 {
             self.mark_in_use(now)?;
         }
         Ok(list)
@@ -84,23 +106,22 @@ impl BlockLists {
         reader: &Reader<'_>,
         filter: &BlockListFilter,
     ) -> Result<bool, ServiceError> {
-        let wants = |form: BlockListForm, tlp: Tlp| {
-            tlp <= filter.tlp && filter.has_kind(form.kind()) && form.variant(filter.syntax).is_some()
-        };
+        let reader = reader.for_equal_rights();
+        let key = (ViewCacheKey::of(&reader), filter.clone());
         let guard = self.context.publisher.benign.guard();
-        let probe = PapExclusionCheck { formats: self.context.access.formats(), guard: &guard, wants };
-        for handle in reader.scan(&Query { stored: since(filter, self.now())..=u64::MAX, ..Query::default() }) {
-            if probe.is_withheld(reader, &handle?)? {
-                return Ok(true);
-            }
+        let check = PapExclusionCheck { guard: &guard, filter: Some(filter) };
+        let finding = check.search(&reader, filter.since(self.now()), self.cache.pap_findings.get(&key))?;
+        let is_withheld = finding.withheld.is_some();
+        if !reader.is_cancelled() {
+            self.cache.pap_findings.insert(key, finding);
         }
-        Ok(false)
+        Ok(is_withheld)
     }
 
-    pub(super) fn refresh(&self, view: &mut BlockListView, reader: &Reader<'_>) -> Result<(), ServiceError> {
+    pub(super) fn inputs<'a>(&'a self, reader: &'a Reader<'a>) -> Result<ViewRefreshInputs<'a>, ServiceError> {
         let guard = self.context.publisher.benign.guard();
         let decisions = self.decisions.read()?;
-        view.refresh(&ViewRefreshInputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
+        Ok(ViewRefreshInputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
     }
 
     pub(super) fn now(&self) -> u64 {
@@ -116,8 +137,4 @@ impl BlockLists {
         }
         Ok(())
     }
-}
-
-fn since(filter: &BlockListFilter, now: u64) -> u64 {
-    filter.span_s.map_or(0, |span| now.saturating_sub(span))
 }

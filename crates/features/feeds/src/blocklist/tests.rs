@@ -1,4 +1,6 @@
+mod firewalls;
 mod growth;
+mod sharing;
 
 use std::sync::Arc;
 
@@ -7,6 +9,7 @@ use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::access::{AccountId, Principal};
+use cresset_hub::benign::BenignEntryOptions;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::text::time;
@@ -52,6 +55,11 @@ fn event(number: u8, version: u64, domain: &str, tags: &[&str]) -> String {
     event_of(number, version, &[attribute("domain", domain)], tags)
 }
 
+fn mark_benign(hub: &TestGateway, value: &str) {
+    let options = BenignEntryOptions { by: "an operator".into(), reason: "ours".into(), lifetime_s: None };
+    tokio::task::block_in_place(|| hub.context.publisher.benign.add(&[value.to_owned()], false, &options)).unwrap();
+}
+
 fn withdraw(hub: &TestGateway, number: u8) {
     let order = LocalWithdrawalRequest {
         uuid: uuid(number),
@@ -84,7 +92,7 @@ async fn lists_hold_what_tlp_pap_and_roles_allow_of_all_formats() {
     assert!(zone.starts_with("; TLP:GREEN\n") && zone.ends_with(records), "{zone}");
     let rules = hub.get(&constituent, "/feeds/blocklist/suricata").await.text();
     assert_eq!(rules.lines().filter(|line| line.starts_with("alert ")).count(), 4, "{rules}");
-    for query in ["?type=colour", "?last=soon", "?tlp=blue", "?limit=1", "?min_score=101", "?comments=some"] {
+    for query in ["?type=colour", "?last=soon", "?tlp=blue", "?limit=0", "?min_score=101", "?comments=some"] {
         assert_eq!(hub.get(&key, &format!("{TEXT}{query}")).await.status, StatusCode::BAD_REQUEST, "{query}");
     }
 }

@@ -153,6 +153,17 @@ async fn an_edit_does_not_let_a_waiting_object_pass() {
     assert_eq!(bench.counts().await, (26, 7));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_changes_of_an_object_that_never_rests_do_not_add_up() {
+    let bench = Bench::in_use().await;
+    for edition in 1..10 {
+        bench.hub.hub.pass(DAY_S * 3 / 4);
+        bench.publish(1, 1 + 2 * edition as u64, 2 * edition..2 * edition + 20, GREEN).await;
+        bench.check();
+        assert_eq!(bench.counts().await, (20, 0), "edition {edition}");
+    }
+}
+
 mod slow {
     use super::*;
 

@@ -1,0 +1,57 @@
+//! The parameters that select and order the values of a list.
+
+use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
+use cresset_protocol::object::marking::Tlp;
+
+use super::schemeless::without_scheme;
+use super::table::{BlockValueRow, BlockValueTable};
+
+/// A value's text as the list writes it, and its kind. Rows with the same key are reports of the same value.
+pub(super) type ValueKey<'a> = (&'a str, &'static str);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct BlockListFilter {
+    pub(super) syntax: BlockListSyntax,
+    /// The value types to include. Empty means all.
+    pub(super) kinds: Vec<String>,
+    pub(super) span_s: Option<u64>,
+    pub(super) tlp: Tlp,
+    pub(super) min_score: u8,
+    pub(super) keeps_scheme: bool,
+    /// Whether the highest scores come first.
+    pub(super) is_ranked: bool,
+}
+
+impl BlockListFilter {
+    /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
+    pub(super) fn concerns(&self, form: BlockListForm) -> bool {
+        (self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == form.kind()))
+            && (self.syntax == BlockListSyntax::Suricata || form.variant(self.syntax).is_some())
+    }
+
+    /// Whether a relevant row may become an entry.
+    pub(super) fn admits(&self, form: BlockListForm, tlp: Tlp) -> bool {
+        tlp <= self.tlp && form.variant(self.syntax).is_some()
+    }
+
+    /// The earliest storage time that the list covers.
+    pub(super) fn since(&self, now: u64) -> u64 {
+        self.span_s.map_or(0, |span| now.saturating_sub(span))
+    }
+
+    pub(super) fn strips_scheme(&self, row: &BlockValueRow) -> bool {
+        !self.keeps_scheme && row.form.kind() == "url"
+    }
+
+    pub(super) fn text<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> &'a str {
+        if self.strips_scheme(row) { without_scheme(table.text(row)) } else { table.text(row) }
+    }
+
+    pub(super) fn key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {
+        (self.text(table, row), row.form.kind())
+    }
+
+    pub(super) fn write(&self, table: &BlockValueTable, row: &BlockValueRow, lines: &mut String) {
+        self.syntax.write(row.form, self.text(table, row), table.pattern(row), lines);
+    }
+}

@@ -1,0 +1,140 @@
+//! Loads what one reader sees of an object, and applies the guard and the growth limits to it.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::detection::IndicatorReport;
+use cresset_hub::error::ServiceError;
+use cresset_interop::benign::Guard;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::StoreError;
+
+use super::decisions::{GrowthDecisions, SourceDecisions};
+use super::extract::BlockListExtract;
+use super::growth;
+use super::part::{BlockListObject, LastAcceptedVersion, ListingStatus};
+use super::registry::ValueTableRegistry;
+use super::table::BlockValueTable;
+
+/// The reports of one object as they count for the organisations that dispute them, by organisation and row.
+pub(super) type DisputedRows = BTreeMap<ObjectUuid, BTreeMap<usize, IndicatorReport>>;
+
+pub(super) struct ViewRefreshInputs<'a> {
+    pub(super) context: &'a GatewayContext,
+    pub(super) reader: &'a Reader<'a>,
+    pub(super) tables: &'a ValueTableRegistry,
+    pub(super) guard: Arc<Guard>,
+    pub(super) decisions: Arc<GrowthDecisions>,
+}
+
+impl ViewRefreshInputs<'_> {
+    pub(super) fn check_cancelled(&self) -> Result<(), ServiceError> {
+        if self.reader.is_cancelled() {
+            return Err(ServiceError::not_yet("the request for a block list was cancelled"));
+        }
+        Ok(())
+    }
+
+    /// An object with the sightings that count for every organisation, and the rows that single organisations dispute.
+    pub(super) fn part(
+        &self,
+        handle: &ObjectHandle,
+        table: Arc<BlockValueTable>,
+    ) -> Result<(BlockListObject, DisputedRows), StoreError> {
+        let mut sighted = Vec::new();
+        let mut disputed = DisputedRows::new();
+        if !table.rows.is_empty() {
+            let summaries = self.context.sightings.summaries_for_all(self.reader, handle)?;
+            for (at, row) in table.rows.iter().enumerate().take_while(|_| !summaries.is_empty()) {
+                let Some(sightings) = summaries.get(&row.indicator) else { continue };
+                let report = row.report.with(sightings.common);
+                sighted.extend((report != row.report).then_some((at, report)));
+                for organisation in sightings.disputing_organisations() {
+                    let own = row.report.with(sightings.for_organisation(organisation));
+                    disputed.entry(*organisation).or_default().insert(at, own);
+                }
+            }
+        }
+        let part = BlockListObject {
+            benign: table.benign_rows(&self.guard),
+            table,
+            origin: handle.origin,
+            stored: handle.stored.0,
+            sighted: sighted.into(),
+            standing: ListingStatus::Listed,
+            base: None,
+        };
+        Ok((part, disputed))
+    }
+
+    /// An object's current version with the sightings that count for the reader's organisation; `None` if it is not visible.
+    pub(super) fn current_part(&self, uuid: &ObjectUuid) -> Result<Option<BlockListObject>, StoreError> {
+        let Some(handle) = self.reader.current(uuid)? else { return Ok(None) };
+        let Some(table) = self.tables.get(self.reader, &handle)? else { return Ok(None) };
+        let (mut part, mut disputed) = self.part(&handle, table)?;
+        let mut sighted: BTreeMap<usize, IndicatorReport> = part.sighted.iter().copied().collect();
+        sighted.extend(disputed.remove(&self.reader.principal().organisation).unwrap_or_default());
+        part.sighted = sighted.into_iter().collect();
+        Ok(Some(part))
+    }
+
+    /// Whether other assets than the reader's could show more of an object's values.
+    pub(super) fn depends_on_assets(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
+        if self.reader.principal().assets.is_none() {
+            return Ok(false);
+        }
+        let unfiltered = self.reader.clone().ignoring_assets();
+        Ok(unfiltered.visibility(handle)?.grant().is_some_and(|grant| grant.may_show_victims())
+            && self.tables.get(&unfiltered, handle)?.is_some_and(|table| !table.rows.is_empty()))
+    }
+
+    /// Applies the guard and the growth limits.
+    pub(super) fn settle(&self, parts: &mut BTreeMap<ObjectUuid, BlockListObject>) -> Result<(), StoreError> {
+        let mut by_source = BTreeMap::<HubId, Vec<&mut BlockListObject>>::new();
+        for part in parts.values_mut() {
+            part.benign = part.table.benign_rows(&self.guard);
+            by_source.entry(part.origin).or_default().push(part);
+        }
+        for (hub, parts) in by_source {
+            let source = self.decisions.of(&hub);
+            growth::apply_growth_limit(parts, &source, |part| self.find_base(part, &source))?;
+        }
+        Ok(())
+    }
+
+    fn find_base(&self, part: &mut BlockListObject, source: &SourceDecisions) -> Result<(), StoreError> {
+        let uuid = part.table.object.uuid;
+        let revision = self.decisions.revision;
+        if part.base.as_ref().is_some_and(|base| base.revision == revision) {
+            return Ok(());
+        }
+        let is_accepted = |version: &ObjectHandle| {
+            let stored = version.stored.0;
+            !version.is_withdrawn && stored <= source.accepted_until && !source.rejects(&uuid, stored)
+        };
+        let versions = self.reader.versions(&uuid)?;
+        let mut arrival = (part.stored, part.table.object.index.0);
+        for version in versions.iter().filter(|it| it.stored.0 > source.accepted_until && !it.is_withdrawn) {
+            if self.reader.superseded_grant(version)?.is_some() {
+                arrival = (version.stored.0, version.object.index.0);
+                break;
+            }
+        }
+        let accepted = versions.into_iter().rfind(is_accepted);
+        let version = accepted.as_ref().map(|handle| handle.object);
+        let has_row = match part.base.take().filter(|base| base.version == version) {
+            Some(same) => same.has_row,
+            None => match accepted.map_or(Ok(None), |handle| self.reader.extract::<BlockListExtract>(&handle))? {
+                Some(extracted) => {
+                    let earlier: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
+                    part.table.rows.iter().map(|row| earlier.contains(part.table.text(row))).collect()
+                }
+                None => Box::default(),
+            },
+        };
+        part.base = Some(LastAcceptedVersion { revision, version, has_row, arrival });
+        Ok(())
+    }
+}

@@ -1,0 +1,86 @@
+//! Loads value tables from stored extracts, and shares them between views.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use cresset_hub::access::{Extracted, ObjectHandle, Reader};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use parking_lot::Mutex;
+
+use super::extract::{BlockListExtract, ExtractedValue};
+use super::table::BlockValueTable;
+
+/// Objects with more units are loaded one at a time, so that concurrent requests do not each load a copy.
+const BATCHED_UNITS_MAX: u64 = 4_096;
+
+/// `None` if the object is hidden or unreadable.
+type VisibleTable = Option<Arc<BlockValueTable>>;
+
+/// Weak references to the tables in use: one for each object version and distinct grant.
+#[derive(Default)]
+pub(super) struct ValueTableRegistry {
+    tables: Mutex<HashMap<ObjectRef, Vec<Weak<BlockValueTable>>>>,
+    loading_large: Mutex<()>,
+}
+
+impl ValueTableRegistry {
+    /// Checks policy, and returns the table of what the reader sees.
+    pub(super) fn get(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
+        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
+        let digest = grant.digest();
+        let known = || find(self.tables.lock().get(&handle.object)?, digest);
+        let _loading = (handle.units > BATCHED_UNITS_MAX && known().is_none()).then(|| self.loading_large.lock());
+        match known() {
+            Some(table) => Ok(Some(table)),
+            None => self.register(reader, handle, reader.extract::<BlockListExtract>(handle)?),
+        }
+    }
+
+    /// Like [`Self::get`] for each handle, but reads the extracts of new, small objects in one batch.
+    pub(super) fn get_all(
+        &self,
+        reader: &Reader<'_>,
+        handles: Vec<ObjectHandle>,
+        mut visit: impl FnMut(&ObjectHandle, VisibleTable) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let is_batched = |handle: &ObjectHandle| {
+            handle.units <= BATCHED_UNITS_MAX && !self.tables.lock().contains_key(&handle.object)
+        };
+        let (batch, others): (Vec<_>, Vec<_>) = handles.into_iter().partition(is_batched);
+        for (handle, extracted) in batch.iter().zip(reader.extracts::<BlockListExtract>(&batch)?) {
+            visit(handle, self.register(reader, handle, extracted?)?)?;
+        }
+        for handle in others.iter().take_while(|_| !reader.is_cancelled()) {
+            visit(handle, self.get(reader, handle)?)?;
+        }
+        Ok(())
+    }
+
+    fn register(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        extracted: Option<Extracted<ExtractedValue>>,
+    ) -> Result<VisibleTable, StoreError> {
+        let Some(extracted) = extracted else { return Ok(None) };
+        let table = Arc::new(BlockValueTable::new(handle.object, extracted, reader.reported_at(handle)?));
+        let mut tables = self.tables.lock();
+        if tables.len() == tables.capacity() {
+            tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
+            let live = tables.len();
+            tables.reserve(live);
+        }
+        let variants = tables.entry(handle.object).or_default();
+        if let Some(earlier) = find(variants, table.grant_digest) {
+            return Ok(Some(earlier));
+        }
+        variants.retain(|table| table.strong_count() > 0);
+        variants.push(Arc::downgrade(&table));
+        Ok(Some(table))
+    }
+}
+
+fn find(variants: &[Weak<BlockValueTable>], grant_digest: u64) -> VisibleTable {
+    variants.iter().filter_map(Weak::upgrade).find(|table| table.grant_digest == grant_digest)
+}

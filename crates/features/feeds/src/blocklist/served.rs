@@ -1,0 +1,183 @@
+//! The list that one request gets: a shared list, changed by its organisation's overlay and cut to its limit.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use cresset_interop::benign::Guard;
+use cresset_interop::blocklist::BlockListSyntax;
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::filter::{BlockListFilter, ValueKey};
+use super::list::MergedBlockList;
+use super::part::ListingStatus;
+use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
+use super::view::BlockListView;
+
+pub(super) struct ServedBlockList {
+    shared: Arc<MergedBlockList>,
+    segments: Vec<Segment>,
+    pub(super) counts: OutcomeCounts,
+    /// The number of entries that are served.
+    pub(super) len: usize,
+    /// The number of entries beyond the limit.
+    pub(super) truncated: usize,
+}
+
+enum Segment {
+    /// Entries of the shared list.
+    Shared(Range<usize>),
+    /// The lines of one entry from the overlay.
+    Own(String),
+}
+
+/// The reports of one value, each with the index of its row.
+#[derive(Default)]
+struct Reports<'a> {
+    shared: Vec<Candidate<'a, usize>>,
+    own: Vec<Candidate<'a, usize>>,
+}
+
+impl Segment {
+    fn len(&self) -> usize {
+        match self {
+            Self::Shared(range) => range.len(),
+            Self::Own(_) => 1,
+        }
+    }
+}
+
+impl ServedBlockList {
+    /// `shared` must have been built from `view` in its current state.
+    pub(super) fn new(
+        shared: Arc<MergedBlockList>,
+        view: &BlockListView,
+        organisation: &ObjectUuid,
+        guard: &Guard,
+        now: u64,
+    ) -> Self {
+        let filter = &shared.filter;
+        let mut counts = shared.counts.clone();
+        let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<String>>::new();
+        for (key, mut reports) in affected_values(view, organisation, filter) {
+            // Use the time at which the list was built, to find the value under the rank that it had then.
+            let before = Verdict::of(&mut reports.shared, filter, guard, shared.valid.start);
+            let after = Verdict::of(&mut reports.own, filter, guard, now);
+            counts.remove(before.outcome);
+            counts.add(after.outcome);
+            let entries = rendered(&reports.own, filter);
+            if before.rank != after.rank || entries != rendered(&reports.shared, filter) {
+                replacements.insert((before.rank, key), Vec::new());
+                replacements.insert((after.rank, key), entries);
+            }
+        }
+        let mut segments = Vec::new();
+        let mut next = 0;
+        for ((rank, key), entries) in replacements {
+            let replaced = shared.entries_of(rank, key);
+            segments.push(Segment::Shared(next..replaced.start));
+            segments.extend(entries.into_iter().map(Segment::Own));
+            next = replaced.end;
+        }
+        segments.push(Segment::Shared(next..shared.len()));
+        Self { len: segments.iter().map(Segment::len).sum(), truncated: 0, shared, segments, counts }
+    }
+
+    pub(super) fn limited_to(self, limit: usize) -> Self {
+        Self { len: self.len.min(limit), truncated: self.len.saturating_sub(limit), ..self }
+    }
+
+    pub(super) fn syntax(&self) -> BlockListSyntax {
+        self.shared.filter.syntax
+    }
+
+    /// Memory that the list keeps in use, excluding the shared tables.
+    pub(super) fn bytes(&self) -> usize {
+        self.shared.bytes() + size_of_val(self.segments.as_slice())
+    }
+
+    /// A digest that changes with the entries and the label.
+    pub(super) fn digest(&self) -> [u8; 32] {
+        // Hash the software version too, because another release may format the same entries differently.
+        let mut layout =
+            format!("{} {:?} {} {}", env!("CARGO_PKG_VERSION"), self.syntax(), self.counts.strictest(), self.len);
+        for segment in &self.segments {
+            match segment {
+                Segment::Shared(range) => layout.push_str(&format!(" {range:?}\n")),
+                Segment::Own(lines) => layout.push_str(lines),
+            }
+        }
+        NATIVE.digest(&[self.shared.digest.as_slice(), layout.as_bytes()])
+    }
+
+    /// Appends the lines of up to `count` entries, starting at entry `first`.
+    pub(super) fn write(&self, first: usize, count: usize, lines: &mut String) {
+        let end = self.len.min(first + count);
+        let mut offset = 0;
+        for segment in &self.segments {
+            let from = first.saturating_sub(offset);
+            let to = end.saturating_sub(offset).min(segment.len());
+            match segment {
+                _ if from >= to => {}
+                Segment::Shared(range) => self.shared.write(range.start + from..range.start + to, lines),
+                Segment::Own(entry) => lines.push_str(entry),
+            }
+            offset += segment.len();
+        }
+    }
+}
+
+/// The values that an organisation's overlay touches, with their reports for everybody and for that organisation.
+fn affected_values<'a>(
+    view: &'a BlockListView,
+    organisation: &ObjectUuid,
+    filter: &BlockListFilter,
+) -> BTreeMap<ValueKey<'a>, Reports<'a>> {
+    let disputes = view.overlays.disputes_of(organisation);
+    let own_parts = view.overlays.parts_of(organisation);
+    let key_of = |it: &Candidate<'a, usize>| filter.concerns(it.row.form).then(|| filter.key(&it.part.table, it.row));
+    let shared_row = |object: &ObjectUuid, at: usize| Candidate::new(at, view.parts.get(object)?, at);
+    let reports_of = |value: &Candidate<'a, usize>| {
+        let rows = view.index().find(value.part.table.text(value.row));
+        let rows = rows.iter().filter_map(|(object, at)| shared_row(object, *at));
+        let mut reports = Reports::default();
+        for shared in rows.filter(|it| key_of(it) == key_of(value)) {
+            let object = &shared.part.table.object.uuid;
+            reports.shared.push(shared);
+            if own_parts.is_none_or(|parts| !parts.contains_key(object)) {
+                let mut own = shared;
+                own.report =
+                    disputes.and_then(|all| all.get(object)?.get(&shared.source)).copied().unwrap_or(shared.report);
+                reports.own.push(own);
+            }
+        }
+        reports
+    };
+    let mut values = BTreeMap::new();
+    for (object, rows) in disputes.into_iter().flatten() {
+        for disputed in rows.keys().filter_map(|at| shared_row(object, *at)) {
+            let Some(key) = key_of(&disputed) else { continue };
+            values.entry(key).or_insert_with(|| reports_of(&disputed));
+        }
+    }
+    for (object, part) in own_parts.into_iter().flatten() {
+        // What the growth limit holds back for everybody does not pass through an overlay.
+        let held = view.parts.get(object).map(|it| it.standing).filter(|standing| *standing != ListingStatus::Listed);
+        for mut own in (0..part.table.rows.len()).filter_map(|at| Candidate::new(at, part, at)) {
+            let Some(key) = key_of(&own) else { continue };
+            own.standing = held.unwrap_or(own.standing);
+            values.entry(key).or_insert_with(|| reports_of(&own)).own.push(own);
+        }
+    }
+    values
+}
+
+fn rendered(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<String> {
+    let render = |entry: &Candidate<'_, usize>| {
+        let mut lines = String::new();
+        filter.write(&entry.part.table, entry.row, &mut lines);
+        lines
+    };
+    entries.iter().map(render).collect()
+}

@@ -1,0 +1,158 @@
+//! Decides from all reports of one value whether a list has it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use cresset_hub::detection::{ExclusionReason, IndicatorReport, assess};
+use cresset_interop::benign::Guard;
+use cresset_interop::blocklist::BlockListSyntax;
+use cresset_protocol::object::marking::Tlp;
+
+use super::filter::BlockListFilter;
+use super::part::{BlockListObject, ListingStatus};
+use super::schemeless;
+use super::table::BlockValueRow;
+
+/// A value's score and the time when it was last seen, so that the best sorts first. The default in lists that are not ranked.
+pub(super) type Rank = Reverse<(u8, u32)>;
+
+/// A value's label in a list, or the reason why the list leaves it out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outcome {
+    Listed(Tlp),
+    /// No report has the wanted kind and label.
+    Unwanted,
+    Benign,
+    UnsafeWithoutScheme,
+    Invalid,
+    LowScore,
+    NotRecent,
+    Waiting,
+    Rejected,
+}
+
+/// The number of values with each outcome.
+#[derive(Clone, Default)]
+pub(super) struct OutcomeCounts(BTreeMap<Outcome, usize>);
+
+impl OutcomeCounts {
+    pub(super) fn add(&mut self, outcome: Outcome) {
+        *self.0.entry(outcome).or_default() += 1;
+    }
+
+    pub(super) fn remove(&mut self, outcome: Outcome) {
+        self.0.entry(outcome).and_modify(|count| *count = count.saturating_sub(1));
+    }
+
+    pub(super) fn get(&self, outcome: Outcome) -> usize {
+        self.0.get(&outcome).copied().unwrap_or(0)
+    }
+
+    /// The strictest label of the listed values.
+    pub(super) fn strictest(&self) -> Tlp {
+        let labels = self.0.iter().filter_map(|(outcome, count)| match outcome {
+            Outcome::Listed(tlp) if *count > 0 => Some(*tlp),
+            _ => None,
+        });
+        labels.max().unwrap_or(Tlp::Clear)
+    }
+}
+
+/// One report of a value. `source` lets the caller find the row again.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate<'a, S> {
+    pub(super) source: S,
+    pub(super) part: &'a BlockListObject,
+    pub(super) row: &'a BlockValueRow,
+    pub(super) report: IndicatorReport,
+    pub(super) standing: ListingStatus,
+    is_benign: bool,
+}
+
+impl<'a, S> Candidate<'a, S> {
+    pub(super) fn new(source: S, part: &'a BlockListObject, at: usize) -> Option<Self> {
+        let row = part.table.rows.get(at)?;
+        Some(Self {
+            source,
+            part,
+            row,
+            report: part.report(at, row),
+            standing: part.standing_of(at),
+            is_benign: part.benign.contains(at),
+        })
+    }
+
+    fn pattern(&self) -> &'a str {
+        self.part.table.pattern(self.row)
+    }
+}
+
+pub(super) struct Verdict {
+    pub(super) outcome: Outcome,
+    pub(super) rank: Rank,
+    /// When the clock alone may change the outcome.
+    pub(super) until: u64,
+}
+
+impl Verdict {
+    /// Decides on one value, and leaves in `candidates` those that become entries.
+    pub(super) fn of<S>(
+        candidates: &mut Vec<Candidate<'_, S>>,
+        filter: &BlockListFilter,
+        guard: &Guard,
+        now: u64,
+    ) -> Self {
+        let released = candidates.iter().filter(|it| it.standing == ListingStatus::Listed);
+        let assessment =
+            assess(released.map(|it| ((!it.part.table.is_anonymous).then_some(&it.part.origin), it.report)), now);
+        if let Some(outcome) = screen(candidates, filter, guard) {
+            candidates.clear();
+            return Self { outcome, rank: Rank::default(), until: u64::MAX };
+        }
+        candidates.retain(|it| it.standing == ListingStatus::Listed && it.report.is_valid(now));
+        let until = assessment.changes_at(filter.min_score).unwrap_or(u64::MAX);
+        let recent_until =
+            filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
+        let outcome = match (assessment.exclusion(filter.min_score), candidates.iter().map(|it| it.row.tlp).max()) {
+            (Some(ExclusionReason::LowScore { .. }), _) => Outcome::LowScore,
+            (Some(_), _) | (None, None) => Outcome::Invalid,
+            (None, Some(_)) if recent_until <= now => Outcome::NotRecent,
+            (None, Some(tlp)) => {
+                keep_entries(candidates, filter.syntax);
+                let seen = u32::try_from(assessment.seen).unwrap_or(u32::MAX);
+                let rank = if filter.is_ranked { Reverse((assessment.score(), seen)) } else { Rank::default() };
+                return Self { outcome: Outcome::Listed(tlp), rank, until: until.min(recent_until) };
+            }
+        };
+        candidates.clear();
+        Self { outcome, rank: Rank::default(), until }
+    }
+}
+
+/// Applies the checks that do not depend on the time. Returns an outcome if they exclude the value.
+fn screen<S>(candidates: &mut Vec<Candidate<'_, S>>, filter: &BlockListFilter, guard: &Guard) -> Option<Outcome> {
+    candidates.retain(|it| filter.admits(it.row.form, it.row.tlp));
+    if candidates.is_empty() {
+        return Some(Outcome::Unwanted);
+    }
+    candidates.retain(|it| !it.is_benign);
+    let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
+    if filter.strips_scheme(first.row) && schemeless::is_unsafe(filter.text(&first.part.table, first.row), guard) {
+        return Some(Outcome::UnsafeWithoutScheme);
+    }
+    if candidates.iter().all(|it| it.standing == ListingStatus::Rejected) {
+        return Some(Outcome::Rejected);
+    }
+    candidates.iter().all(|it| it.standing != ListingStatus::Listed).then_some(Outcome::Waiting)
+}
+
+/// Keeps one report for each distinct set of Suricata rules, or else the one whose lines cover the others.
+fn keep_entries<S>(candidates: &mut Vec<Candidate<'_, S>>, syntax: BlockListSyntax) {
+    if syntax == BlockListSyntax::Suricata {
+        candidates.sort_unstable_by_key(|it| (it.row.form.variant(syntax), it.pattern()));
+        candidates.dedup_by_key(|it| (it.row.form.variant(syntax), it.pattern()));
+    } else {
+        candidates.sort_unstable_by_key(|it| Reverse(it.row.form.variant(syntax)));
+        candidates.truncate(1);
+    }
+}
