@@ -35,7 +35,7 @@ fn share(formats: &Formats, format: &dyn Format, mut object: CtiObject) {
     {
         return;
     }
-    let Ok(tree) = AttributeTree::build(&object, AttributeSeed::new([0; 32])) else { return };
+    let Ok(tree) = AttributeTree::build(&object, AttributeSeed::tree([0; 32])) else { return };
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&object, &tree), object.strictest_marking());
     let mut payload = Vec::new();
     tree.full_view().write_to(&mut payload).expect("writing to a Vec cannot fail");

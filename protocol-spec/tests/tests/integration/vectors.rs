@@ -25,7 +25,7 @@ use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, 
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::patch::{Patch, PatchBase};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::verify;
+use cresset_protocol::object::view::{View, verify};
 use cresset_protocol::signing::{LogKeys, LogSignatures, MlDsa65PublicKey, P384PublicKey};
 use cresset_protocol::suite::Suite;
 use cresset_spec_tests::{check_vectors, hex, signed_note, text, unhex};
@@ -345,13 +345,33 @@ fn coarser_forms() {
 fn attribute_trees_and_views() {
     let object = object();
     let tree = AttributeTree::build(&object, AttributeSeed::new([3; 32])).unwrap();
+    let redacted = tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap();
+    let views = vec![("full", tree.full_view(), Tlp::Red), ("without the RED unit", redacted, Tlp::Green)];
+    check_views("object.json", [3; 32], &tree, views);
+}
+
+#[test]
+fn seed_trees_and_views() {
+    let object = object();
+    let tree = AttributeTree::build(&object, AttributeSeed::tree([4; 32])).unwrap();
+    let keep = |_: usize, unit: &Unit, field: Option<&Attribute>| {
+        unit.marking.tlp != Tlp::Red && field.is_none_or(|field| field.value != "\"v3-1\"")
+    };
+    let views = vec![
+        ("full", tree.full_view(), Tlp::Red),
+        ("redacted", tree.view_attributes(&keep).unwrap(), Tlp::Green),
+        ("full, explicit salts", tree.view_without_seed_tree(&|_, _, _| true).unwrap(), Tlp::Red),
+        ("redacted, explicit salts", tree.view_without_seed_tree(&keep).unwrap(), Tlp::Green),
+    ];
+    check_views("seed-tree.json", [4; 32], &tree, views);
+}
+
+fn check_views(file: &str, seed: [u8; 32], tree: &AttributeTree<'_>, views: Vec<(&str, View<'_>, Tlp)>) {
     let share = |marking: Tlp| {
-        let published = PublishedObject::new(&object, &tree);
+        let published = PublishedObject::new(&object(), tree);
         PublishShare::new(Suite::Hybrid2026, published, Marking::new(marking))
     };
-    let full = tree.full_view();
-    let redacted = tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap();
-    let views: Vec<Value> = [("full", full, Tlp::Red), ("without the RED unit", redacted, Tlp::Green)]
+    let views: Vec<Value> = views
         .into_iter()
         .map(|(name, payload, tlp)| {
             let share = share(tlp);
@@ -364,10 +384,10 @@ fn attribute_trees_and_views() {
         })
         .collect();
     check_vectors(
-        "object.json",
+        file,
         &json!({
             "chapter": "4.3, 4.4, 4.5",
-            "seed": hex([3; 32]),
+            "seed": hex(seed),
             "native_digest": hex([9; 32]),
             "object_root": hex(tree.object_root()),
             "padded_count": tree.padded_count(),
