@@ -177,7 +177,9 @@ pub(crate) fn send_to(hub: Hub<'_>, name: &str, account: &str, key: &Path, direc
 pub(crate) fn link(from: &Consortium<'_>, to: &Consortium<'_>) -> Result<()> {
     let directory = to.topology.root.join(format!("from-{}", from.name));
     let key = receive_from(to.hub(BRIDGE), from.name, &directory)?;
-    send_to(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)
+    send_to(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)?;
+    // This continues the section that was just written.
+    from.hub(BRIDGE).site.append_config("wire_version = 3")
 }
 
 /// The status of the incoming transfer from `partner`.

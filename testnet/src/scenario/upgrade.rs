@@ -62,6 +62,11 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         story.say(&format!("{} runs the programs in {}.", topology.hubs[n].name, programs.directory().display()));
     }
     network.wait_until_connected()?;
+    let office = TestPkiAdmin { programs: &current, topology: &topology };
+    if old.is_empty() {
+        // Earlier releases found a consortium at version 1, and the current one at the newest.
+        set_wire_version(&mut network, &office, &consortium, &json!(1))?;
+    }
 
     let recording = SparseTestFile::write(directory.join("recording.h5"), 2)?;
     let (loads, attachment) = story.step("Replace each hub's program while all publish", || {
@@ -78,7 +83,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         })
     })?;
     story.step("The officers raise the wire version", || {
-        raise_wire_version(&story, &mut network, &TestPkiAdmin { programs: &current, topology: &topology }, &consortium)
+        raise_wire_version(&story, &mut network, &office, &consortium)
     })?;
     story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
@@ -207,6 +212,28 @@ fn publish(
     Ok(load)
 }
 
+fn set_wire_version(
+    network: &mut Network<'_>,
+    office: &TestPkiAdmin<'_>,
+    consortium: &str,
+    version: &Value,
+) -> Result<()> {
+    let roster = if office.roster(2).exists() { 3 } else { 2 };
+    let body = office.topology.root.join(format!("roster-{roster}.body.cbor"));
+    let mut next = office.programs.command("cresset-pki");
+    next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
+    run_program(office.with_chain(&mut next, roster - 1, consortium), &[0])?;
+    office.sign_and_assemble(&body, roster, consortium)?;
+    network.hub(0).import_roster(&office.roster(roster))?;
+    for n in 0..HUBS {
+        network.wait(n, "the new wire version", DEADLINE, |hub| {
+            Ok((wire_versions(hub)?["in_force"] == *version).then_some(()))
+        })?;
+    }
+    network.wait_until_connected()?;
+    Ok(())
+}
+
 fn raise_wire_version(
     story: &StepReporter,
     network: &mut Network<'_>,
@@ -215,18 +242,7 @@ fn raise_wire_version(
 ) -> Result<()> {
     let before = wire_versions(network.hub(0))?;
     ensure!(before["not_ready"] == json!([]), "some hubs are not ready: {before}");
-    let body = office.topology.root.join("roster-2.body.cbor");
-    let mut next = office.programs.command("cresset-pki");
-    next.args(["roster", "next", "--wire-version", &before["supported"].to_string(), "--out"]).arg(&body);
-    run_program(office.with_chain(&mut next, 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, 2, consortium)?;
-    network.hub(0).import_roster(&office.roster(2))?;
-    for n in 0..HUBS {
-        network.wait(n, "the new wire version", DEADLINE, |hub| {
-            Ok((wire_versions(hub)?["in_force"] == before["supported"]).then_some(()))
-        })?;
-    }
-    network.wait_until_connected()?;
+    set_wire_version(network, office, consortium, &before["supported"])?;
     let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
     network.wait_until_equal()?;
     crash::check_promises(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;

@@ -20,7 +20,7 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, is_patch};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
-use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
+use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError, compressed};
 use cresset_provenance::StoreError;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::large::NewPayload;
@@ -271,13 +271,22 @@ fn verified(
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     let has_patch = received.leaf.kind == LeafKind::Publish && is_patch(payload.fill_buf().map_err(OpenError::from)?);
+    let is_compressed = payload.fill_buf().map_err(OpenError::from)?.starts_with(&compressed::PREFIX);
     let (payload_bytes, payload, key): (u64, Box<dyn Read + '_>, _) = match &received.body {
-        // The view cannot reproduce the envelope of a patch, so that stays stored.
+        // The view cannot reproduce the envelope of a patch or of a compressed view, so that stays stored.
         ReceivedBody::Expanded(.., whole) => (whole.len() as u64, Box::new(whole.as_slice()), None),
         _ if has_patch => {
             let waiting = WaitingPatch { object: name, marking: share.marking, failure: None };
             return patch(waiting, OpenedEnvelope { opening, payload });
         }
+        _ if is_compressed && payload.len() > *compressed::VIEW_BYTES.end() => {
+            return Ok(DecryptionOutcome::Invalid("a compressed view that is too large".to_owned(), opening));
+        }
+        _ if is_compressed => match compressed::decompress(payload.into_vec()?.as_slice()) {
+            Ok(whole) => (whole.len() as u64, Box::new(io::Cursor::new(whole)), None),
+            Err(ViewError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("view")),
+            Err(error) => return Ok(DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening)),
+        },
         _ => (payload.len(), Box::new(payload), key),
     };
     let mut stored = ingest.store.objects.view_writer(&name)?;

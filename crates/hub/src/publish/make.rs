@@ -8,6 +8,7 @@ use std::{panic, thread};
 
 use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
 use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::hash::sha256;
@@ -21,7 +22,7 @@ use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::redact::with_explicit_salts;
-use cresset_protocol::object::view::View;
+use cresset_protocol::object::view::{View, compressed};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
@@ -194,7 +195,8 @@ fn leaves_of(
     let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
         let payload = whole.cut(snapshot, &view.payload_filter_in(schema, object))?;
         let patch = patch_for(service, snapshot, planned, view, &payload);
-        let payload = patch.map_or(payload, |patch| OutgoingView::Bytes(Cow::Owned(patch)));
+        let smaller = patch.or_else(|| compress(snapshot, object, view, &payload));
+        let payload = smaller.map_or(payload, |bytes| OutgoingView::Bytes(Cow::Owned(bytes)));
         let share = whole.share(object, view.marking.clone());
         let share = match planned.history.as_deref() {
             Some((history, _)) => history.encode_share(share),
@@ -222,6 +224,27 @@ fn leaves_of(
     // On failure, the new key grants never reach the log and must not count against the hourly limit.
     added.inspect_err(|_| granted.iter().for_each(|key| service.log.audiences.forget(key)))?;
     Ok(ObjectLeaves { leaves, views, granted })
+}
+
+/// Compresses an announced view of an IntelMQ batch. Other objects are sent again with each edit, which would let a contributor probe
+/// their content by the sizes of the envelopes.
+fn compress(
+    snapshot: &MembershipSnapshot,
+    object: &CtiObject,
+    view: &PlannedView,
+    payload: &OutgoingView<'_>,
+) -> Option<Vec<u8>> {
+    let applies = object.media_type == INTELMQ_MEDIA_TYPE
+        && matches!(view.carriage, DeliveryMode::Audience)
+        && snapshot.roster.body().allows_compact_views()
+        && compressed::VIEW_BYTES.contains(&payload.payload_bytes());
+    if !applies {
+        return None;
+    }
+    match payload {
+        OutgoingView::View(view) => compressed::compress(&view.to_bytes()),
+        OutgoingView::Bytes(bytes) => compressed::compress(bytes),
+    }
 }
 
 struct ViewContent<'v> {

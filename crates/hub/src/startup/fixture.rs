@@ -198,6 +198,19 @@ impl TestHub {
         log.membership.accept(&RosterFile::from_bytes(file).unwrap().rosters, log.now())
     }
 
+    /// Adopts a roster with this wire version, here and at `peers`.
+    pub fn set_wire_version(&self, version: u16, peers: &[&HubServices]) {
+        let roster = self.services.log.membership.snapshot().roster.clone();
+        let mut body = RosterBody { predecessors: vec![roster.digest()], ..roster.body().clone() };
+        body.version.0 += 1;
+        body.versions.min = version;
+        body.versions.max = version;
+        let file = RosterFile::from_bytes(&self.signed_roster(&body)).unwrap();
+        for log in peers.iter().map(|peer| &peer.log).chain([&self.services.log]) {
+            assert!(log.membership.accept(&file.rosters, log.now()).unwrap());
+        }
+    }
+
     async fn run(consortium: TestConsortium, formats: Formats) -> Self {
         Self { services: start_services(&consortium.config, consortium.clock(), formats).await, consortium }
     }

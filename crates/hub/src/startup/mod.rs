@@ -8,6 +8,8 @@ pub mod fixture;
 #[cfg(test)]
 mod format_tests;
 mod store;
+#[cfg(test)]
+mod wire_version_tests;
 mod writer;
 
 use std::sync::Arc;

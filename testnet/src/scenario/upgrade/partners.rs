@@ -33,7 +33,8 @@ pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Prog
     }
     west.appoint_bridge(&[(north.name, &north.id)])?;
     north.appoint_bridge(&[(west.name, &west.id)])?;
-    west.change_roster(&["--roles=AT=matching".to_owned(), "--roles=LU=bridge,matching".to_owned()])?;
+    // The north publishes seed trees, which the bridge must convert for wire version 1.
+    west.change_roster(&["--roles=AT=matching", "--roles=LU=bridge,matching", "--wire-version=1"].map(str::to_owned))?;
     consortium::link(&west, &north)?;
     consortium::link(&north, &west)?;
     west.hub(BRIDGE).site.append_config("[matching]")?;
