@@ -127,7 +127,8 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
 /// list is empty, `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
 #[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
-    (status = 304, description = "The list matches `If-None-Match`.")
+    (status = 304, description = "The list matches `If-None-Match`."),
+    (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn text(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
     serve(lists, wanted, BlockListSyntax::Text).await
@@ -136,7 +137,8 @@ pub(crate) async fn text(lists: Lists, wanted: BlockListRequest) -> Result<Respo
 /// The domains and addresses of the block list as a DNS response policy zone.
 #[utoipa::path(get, path = "/feeds/blocklist/rpz", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "A zone file for any zone name of up to 60 characters.", content_type = "text/plain", body = String),
-    (status = 304, description = "The zone matches `If-None-Match`.")
+    (status = 304, description = "The zone matches `If-None-Match`."),
+    (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn rpz(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
     serve(lists, wanted, BlockListSyntax::Rpz).await
@@ -145,7 +147,8 @@ pub(crate) async fn rpz(lists: Lists, wanted: BlockListRequest) -> Result<Respon
 /// The block list as Suricata rules that alert.
 #[utoipa::path(get, path = "/feeds/blocklist/suricata", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "The rules. Each rule's `sid` depends only on its value.", content_type = "text/plain", body = String),
-    (status = 304, description = "The rules match `If-None-Match`.")
+    (status = 304, description = "The rules match `If-None-Match`."),
+    (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn suricata(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
     serve(lists, wanted, BlockListSyntax::Suricata).await

@@ -72,7 +72,8 @@ impl Memo for RuleFileVariants {
 /// A rule with a duplicate name gets a suffix. Wildcards and global rules apply only to their original file. A rule that YARA or
 /// YARA-X would reject is replaced by a comment with the reason. `X-TLP` has the strictest label.
 #[utoipa::path(get, path = "/feeds/rules/yara", tag = "Rules and files", params(RuleSetParams), responses(
-    (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
+    (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String),
+    (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
     serve(context.0, caller, &uri, FileKind::Yara).await
@@ -82,7 +83,8 @@ pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Ur
 ///
 /// A duplicate id or name is replaced, also in its file's correlations and filters. `X-TLP` has the strictest label.
 #[utoipa::path(get, path = "/feeds/rules/sigma", tag = "Rules and files", params(RuleSetParams), responses(
-    (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
+    (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String),
+    (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
     serve(context.0, caller, &uri, FileKind::Sigma).await
