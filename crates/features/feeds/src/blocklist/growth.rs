@@ -81,12 +81,13 @@ fn admit(accepted: &[&BlockListObject], recent: &[&mut BlockListObject], limit: 
         }
         let mut added: Vec<&str> = part.added().filter(|text| new.contains(text)).collect();
         added.dedup();
-        if used + added.len() > limit {
+        let growth = added.len().saturating_sub(part.base.as_ref().map_or(0, |base| base.replaceable));
+        if used + growth > limit {
             standings.push(ListingStatus::Waiting(added.len()));
             continue;
         }
-        used += added.len();
-        window.push_back((arrived, added.len()));
+        used += growth;
+        window.push_back((arrived, growth));
         for text in added {
             new.remove(text);
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::access::{Extracted, ObjectHandle, Reader};
 use cresset_hub::detection::IndicatorReport;
 use cresset_hub::error::ServiceError;
 use cresset_interop::benign::Guard;
@@ -12,7 +12,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 
 use super::decisions::{GrowthDecisions, SourceDecisions};
-use super::extract::BlockListExtract;
+use super::extract::{BlockListExtract, ExtractedValue};
 use super::growth;
 use super::part::{BlockListObject, LastAcceptedVersion, ListingStatus};
 use super::registry::ValueTableRegistry;
@@ -124,17 +124,29 @@ impl ViewRefreshInputs<'_> {
         }
         let accepted = versions.into_iter().rfind(is_accepted);
         let version = accepted.as_ref().map(|handle| handle.object);
-        let has_row = match part.base.take().filter(|base| base.version == version) {
-            Some(same) => same.has_row,
+        let (has_row, replaceable) = match part.base.take().filter(|base| base.version == version) {
+            Some(same) => (same.has_row, same.replaceable),
             None => match accepted.map_or(Ok(None), |handle| self.reader.extract::<BlockListExtract>(&handle))? {
                 Some(extracted) => {
                     let earlier: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
-                    part.table.rows.iter().map(|row| earlier.contains(part.table.text(row))).collect()
+                    let has_row = part.table.rows.iter().map(|row| earlier.contains(part.table.text(row))).collect();
+                    (has_row, self.replaceable(&extracted, &part.table))
                 }
-                None => Box::default(),
+                None => (Box::default(), 0),
             },
         };
-        part.base = Some(LastAcceptedVersion { revision, version, has_row, arrival });
+        part.base = Some(LastAcceptedVersion { revision, version, has_row, replaceable, arrival });
         Ok(())
+    }
+
+    /// How many distinct values of a feed's accepted edition the current one has dropped. Benign ones never counted, so they make no
+    /// room either.
+    fn replaceable(&self, accepted: &Extracted<ExtractedValue>, current: &BlockValueTable) -> usize {
+        if !accepted.grant.is_edition() {
+            return 0;
+        }
+        let dropped = accepted.rows.iter().filter(|value| current.find(&value.text).is_none());
+        let counted = dropped.filter(|value| !value.form().is_benign(&value.text, &self.guard));
+        counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()
     }
 }

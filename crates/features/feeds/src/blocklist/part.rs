@@ -28,6 +28,8 @@ pub(super) struct LastAcceptedVersion {
     pub(super) version: Option<ObjectRef>,
     /// For each row of the current version, whether the accepted version has the same value. Empty without an accepted version.
     pub(super) has_row: Box<[bool]>,
+    /// For a feed: how many values it has dropped since. As many new ones take their place without counting as growth.
+    pub(super) replaceable: usize,
     /// The storage time and log index of the first version that is not yet accepted.
     pub(super) arrival: (u64, u64),
 }

@@ -3,25 +3,30 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::header::{ETAG, IF_NONE_MATCH};
-use axum::http::{HeaderMap, StatusCode};
+use axum::body::{Body, to_bytes};
+use axum::http::header::{AUTHORIZATION, ETAG, IF_NONE_MATCH};
+use axum::http::{HeaderMap, Request, StatusCode};
 use axum::routing::get;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::connector::{Connector, StepTrigger};
 use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_gateway::outbound::fixture::TestServer;
+use cresset_gateway::{GatewayContext, HubFeature};
+use cresset_hub::access::DefaultPap;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::intake::EDITION_RENEWAL_S;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::startup::fixture::replicate_since;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::block_in_place;
+use tower::ServiceExt;
 
 use super::connector::ListConnector;
-use crate::{BlockLists, FeedsGateway};
+use crate::{BlockLists, FeedsGateway, GrowthAction};
 
 struct Bench {
     hub: TestGateway,
@@ -151,6 +156,35 @@ async fn old_editions_are_destroyed_except_under_a_legal_hold() {
     assert_eq!(bench.stored_editions(&uuid), 2);
     bench.publish(0..16).await;
     assert_eq!(bench.blocked().await, values(0..16), "the values of destroyed editions may return");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
+    let bench = Bench::start().await;
+    let origin = &bench.hub.hub.services;
+    let peer = bench.hub.hub.start_peer("LU", origin.catalog.formats.clone()).await;
+    let context = GatewayContext::new(&peer, bench.hub.context.accounts.clone(), DefaultPap::default());
+    let feeds = Arc::new(FeedsGateway::new(&context));
+    let lists = feeds.block_lists.clone();
+    let features: [Arc<dyn HubFeature>; 1] = [feeds];
+    let router = cresset_gateway::router(&context, None, &features);
+    lists.order("AT", GrowthAction::Limit(Some(3))).unwrap();
+
+    // Each step is an edition and what is then blocked. The churn is far beyond the limit, but only the last edition grows.
+    let churn = (0..16).map(|edition| 2 * edition..2 * edition + 40).map(|numbers| (numbers.clone(), numbers));
+    let mut next_leaf = 0;
+    for (edition, blocked) in churn.chain([(30..80, 30..40)]) {
+        let object = bench.publish(edition).await;
+        block_in_place(|| replicate_since(origin, &peer, next_leaf));
+        next_leaf = object.views[0].leaf.index.unwrap() + 1;
+        block_in_place(|| lists.prune_changed_feeds(&HashSet::new())).unwrap();
+
+        let request = Request::get("/feeds/blocklist/text").header(AUTHORIZATION, &bench.key);
+        let response = router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(to_bytes(response.into_body(), usize::MAX).await.unwrap(), list(blocked));
+        let versions = peer.catalog.versions(&uuid_of(&object)).unwrap();
+        assert!(versions.iter().filter(|version| version.data_key.is_some()).count() < 8);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
