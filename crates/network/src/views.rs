@@ -10,8 +10,9 @@ use cresset_protocol::object::patch::PatchTarget;
 use futures::{AsyncWriteExt, StreamExt};
 use libp2p::Stream;
 use minicbor::{Decode, Encode};
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::behaviour::VIEWS_PROTOCOL;
 use crate::frame::{self, FrameError};
@@ -26,8 +27,10 @@ const PREPARATION: Duration = Duration::from_secs(180);
 const BYTES_PER_SECOND_MIN: u64 = 35_000;
 /// A hub sends one request at a time, but its previous stream may still be closing.
 const STREAMS_PER_HUB_MAX: usize = 2;
-/// Views that are in memory at once. More than one hub can occupy.
-const RESPONSES_MAX: usize = STREAMS_PER_HUB_MAX + 1;
+/// Views that are in memory at once, each for another hub.
+const RESPONSES_MAX: usize = 2;
+/// A hub's next request waits this many times as long as its last took to build, so it gets at most a quarter of the time.
+const PAUSE_FACTOR: u32 = 3;
 
 /// Asks for the whole view that a leaf has published as a patch.
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -73,7 +76,7 @@ impl NetworkHandle {
     pub async fn serve_views(&self, handler: Arc<dyn ViewHandler>) {
         let Ok(mut incoming) = self.control.clone().accept(VIEWS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
-        let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+        let mut slots = BTreeMap::<HubId, (Arc<Semaphore>, Arc<Mutex<Instant>>)>::new();
         let responses = Arc::new(Semaphore::new(RESPONSES_MAX));
         while let Some((peer, stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
@@ -82,9 +85,11 @@ impl NetworkHandle {
             let Some(hub) = hub.filter(|hub| self.rate_limits.allow(*hub, RateLimitedResource::Streams, 1)) else {
                 continue;
             };
-            let of_hub = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
+            let (of_hub, next_turn) = slots.entry(hub).or_insert_with(|| {
+                (Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)), Arc::new(Mutex::new(Instant::now())))
+            });
             let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
-            let serving = serve(handler.clone(), responses.clone(), hub, stream);
+            let serving = serve(handler.clone(), responses.clone(), next_turn.clone(), hub, stream);
             running.spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::debug!(%hub, %error, "a request for a whole view ended early");
@@ -113,14 +118,19 @@ async fn exchange(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<u8>,
 async fn serve(
     handler: Arc<dyn ViewHandler>,
     responses: Arc<Semaphore>,
+    next_turn: Arc<Mutex<Instant>>,
     hub: HubId,
     mut stream: Stream,
 ) -> Result<(), FrameError> {
     let request: ViewRequest = frame::read_message(&mut stream).await?;
+    let mut next_turn = next_turn.lock().await;
+    tokio::time::sleep_until(*next_turn).await;
     let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, responses.acquire_owned()).await else {
         return refuse(&mut stream, RequestRejection::Busy).await;
     };
+    let start = Instant::now();
     let response = tokio::task::spawn_blocking(move || handler.whole_view(hub, &request)).await;
+    *next_turn = Instant::now() + start.elapsed() * PAUSE_FACTOR;
     let payload = match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(payload) => payload,
         Err(rejection) => return refuse(&mut stream, rejection).await,

@@ -22,6 +22,7 @@ use zeroize::Zeroizing;
 
 use super::Replicator;
 use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch};
+use crate::log::relay::owns;
 
 const TICK: Duration = Duration::from_secs(1);
 const PATCHES_PER_READ: usize = 256;
@@ -103,18 +104,26 @@ impl PatchExpander {
     async fn pass(&self, log: &LogId) -> Result<(), StoreError> {
         let sync = &*self.sync;
         let mut advanced = BTreeSet::new();
+        let mut fetched = BTreeSet::new();
         let mut next = 0;
         loop {
             let page = block_in_place(|| WaitingPatch::of_log(&sync.store, log, next, PATCHES_PER_READ))?;
             let Some(last) = page.last() else { return Ok(()) };
             next = last.object.index.0 + 1;
+            let newest: BTreeMap<_, _> = page.iter().map(|patch| (patch.object.uuid, patch.object.index)).collect();
             for waiting in page {
                 let is_due = waiting.failure.as_ref().is_none_or(|failure| failure.next_try <= sync.log.now());
                 if !is_due && !advanced.contains(&waiting.object.uuid) {
                     continue;
                 }
-                match self.attempt(&waiting).await {
-                    Ok(()) => {
+                // If one whole view has not completed the chain, this hub refuses or redacts each version, and needs only the
+                // newest. An origin needs all of its own, to be able to withdraw them.
+                let is_dispensable = fetched.contains(&waiting.object.uuid)
+                    && newest.get(&waiting.object.uuid) != Some(&waiting.object.index)
+                    && !owns(&sync.log, sync.me, log);
+                match self.attempt(&waiting, is_dispensable).await {
+                    Ok(has_fetched) => {
+                        fetched.extend(has_fetched.then_some(waiting.object.uuid));
                         advanced.insert(waiting.object.uuid);
                         block_in_place(|| waiting.remove(&sync.store))?;
                     }
@@ -126,15 +135,20 @@ impl PatchExpander {
         }
     }
 
-    async fn attempt(&self, waiting: &WaitingPatch) -> Result<(), AttemptError> {
+    /// Returns whether the whole view had to be fetched. A dispensable patch is dropped instead.
+    async fn attempt(&self, waiting: &WaitingPatch, is_dispensable: bool) -> Result<bool, AttemptError> {
         let sync = &*self.sync;
         let ObjectRef { log, index, .. } = waiting.object;
         let turn = self.turn.lock().await;
-        let Some(opened) = block_in_place(|| open(sync, waiting.object))? else { return Ok(()) };
+        let Some(opened) = block_in_place(|| open(sync, waiting.object))? else { return Ok(false) };
         if let Some(whole) = block_in_place(|| opened.expand(&sync.ingest))? {
-            return block_in_place(|| admit(sync, opened, whole));
+            return block_in_place(|| admit(sync, opened, whole)).map(|()| false);
         }
         drop(turn);
+        if is_dispensable {
+            block_in_place(|| sync.store.queues.remove_inbox(&log, index))?;
+            return Ok(false);
+        }
         if waited(waiting, sync.log.now()) < BASE_WAIT_S
             && block_in_place(|| sync.store.queues.inbox_entry(&log, opened.patch.base.index))?.is_some()
         {
@@ -144,7 +158,7 @@ impl PatchExpander {
         let request = ViewRequest { log, index, target: opened.patch.target };
         let whole = fetch(sync, &request).await?;
         let _turn = self.turn.lock().await;
-        block_in_place(|| admit(sync, opened, whole))
+        block_in_place(|| admit(sync, opened, whole)).map(|()| true)
     }
 }
 
