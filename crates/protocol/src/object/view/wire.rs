@@ -10,8 +10,8 @@ use crate::object::tree_leaf::{AttributeSeed, SALT_BYTES};
 use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
 
 /// Keys of the payload's map.
-pub(super) const MARKINGS: u64 = 0;
-pub(super) const UNITS: u64 = 1;
+pub(in crate::object) const MARKINGS: u64 = 0;
+pub(in crate::object) const UNITS: u64 = 1;
 pub(super) const FULL: u64 = 2;
 pub(super) const REDACTED: u64 = 3;
 pub(super) const TREE_FULL: u64 = 4;
