@@ -114,7 +114,7 @@ pub(crate) fn secret() -> Value {
     event
 }
 
-fn attribute(name: &str, value: &str, time: &str) -> Value {
+pub(crate) fn attribute(name: &str, value: &str, time: &str) -> Value {
     json!({
         "uuid": uuid_of(&format!("attribute of {name}")), "type": "domain", "category": "Network activity",
         "to_ids": true, "timestamp": time, "distribution": "5", "comment": "", "deleted": false,

@@ -211,7 +211,9 @@ impl BitflipTest<'_> {
             for promise in promises {
                 match replica::look_for(client, promise).await? {
                     ObjectCheckResult::Right => seen.right += 1,
-                    ObjectCheckResult::Refused(_) | ObjectCheckResult::Unproven => seen.refused += 1,
+                    ObjectCheckResult::Refused(_) | ObjectCheckResult::Unproven | ObjectCheckResult::Outdated => {
+                        seen.refused += 1
+                    }
                     ObjectCheckResult::Wrong(shown) => bail!("a wrong answer for object {}: {shown}", promise.uuid),
                 }
             }

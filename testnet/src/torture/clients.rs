@@ -1,4 +1,5 @@
-//! Concurrent clients that publish small objects continuously and record the acknowledgements.
+//! Concurrent clients that publish continuously and record the acknowledgements. One sends versions of a large object, the others
+//! small objects.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use super::editions::edition;
 use crate::answers::{Log, PublishOutput};
 use crate::control::{ControlConnection, HubErrorResponse};
 use crate::fixture;
@@ -55,6 +57,9 @@ pub(crate) struct AcknowledgedObject {
     pub(crate) version: u64,
     /// The observable in it.
     pub(crate) value: String,
+    /// Whether it is a version of the large object, which later ones may replace.
+    #[serde(default)]
+    pub(crate) is_edition: bool,
     pub(crate) leaves: Vec<AcknowledgedLeaf>,
 }
 
@@ -105,7 +110,7 @@ impl Clients {
                 let name = format!("{name} client {client}");
                 // One client uses the normal lane, so its leaves are flushed by the urgent ones.
                 let lane = if client == 0 { "normal" } else { "urgent" };
-                runtime.spawn(async move { shared.publish(&site, &name, lane).await })
+                runtime.spawn(async move { shared.publish(&site, &name, lane, client == 1).await })
             })
             .collect();
         Self { shared, tasks }
@@ -149,18 +154,19 @@ impl SharedClientState {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn publish(&self, site: &HubSite, name: &str, lane: &str) {
+    async fn publish(&self, site: &HubSite, name: &str, lane: &str, is_edition: bool) {
         let Ok(mut client) = ControlConnection::connect(site).await else { return };
         let target = format!("/v1/publish?lane={lane}");
         for number in 0u32.. {
             if self.over.load(Ordering::SeqCst) {
                 return;
             }
-            let (uuid, event) = fixture::small(&format!("{name} object {number}"));
+            let (uuid, event) =
+                if is_edition { edition(name, number) } else { fixture::small(&format!("{name} object {number}")) };
             let value = event.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str()).unwrap_or_default();
             let published = client.post::<PublishOutput>(&target, event.to_string().into_bytes());
             match tokio::time::timeout(ANSWER_DEADLINE, published).await {
-                Ok(Ok(published)) => self.promised(&uuid, value, &published),
+                Ok(Ok(published)) => self.promised(&uuid, value, is_edition, &published),
                 Ok(Err(error)) => match error.downcast::<HubErrorResponse>() {
                     Ok(refusal) => {
                         self.refused(refusal);
@@ -177,7 +183,7 @@ impl SharedClientState {
         }
     }
 
-    fn promised(&self, uuid: &str, value: &str, published: &PublishOutput) {
+    fn promised(&self, uuid: &str, value: &str, is_edition: bool, published: &PublishOutput) {
         let moment = (self.clock)();
         let objects = published.objects.iter().filter(|object| object.release.is_some());
         let promises = objects.map(|object| AcknowledgedObject {
@@ -185,6 +191,7 @@ impl SharedClientState {
             uuid: uuid.to_owned(),
             version: object.version,
             value: value.to_owned(),
+            is_edition,
             leaves: object
                 .leaves()
                 .map(|leaf| AcknowledgedLeaf { index: leaf.index, hash: leaf.leaf_hash.clone() })

@@ -6,6 +6,7 @@
 mod bitflip;
 pub(crate) mod clients;
 mod device;
+mod editions;
 mod failing_disk;
 mod full;
 mod journal;

@@ -6,6 +6,7 @@ use cresset_protocol::log::merkle::Frontier;
 use data_encoding::BASE64;
 
 use super::clients::{AcknowledgedObject, ClientObservations, SeenHead};
+use super::editions;
 use crate::answers::{Log, ShowOutput};
 use crate::control::{ControlConnection, HubErrorResponse};
 
@@ -110,6 +111,8 @@ pub(crate) enum ObjectCheckResult {
     Right,
     /// Correct content without a proof.
     Unproven,
+    /// Only an earlier version is shown.
+    Outdated,
     /// The hub returned an error.
     Refused(HubErrorResponse),
     /// Content that differs from what was published.
@@ -126,9 +129,16 @@ pub(crate) async fn look_for(
         Err(error) => return error.downcast().map(ObjectCheckResult::Refused),
     };
     let value = shown.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
-    let is_right = value == Some(&promise.value) && shown.summary.version == promise.version;
-    Ok(match (is_right, shown.included) {
+    let version = shown.summary.version;
+    let is_whole = match promise.is_edition {
+        true => editions::is_whole(&promise.uuid, version, &shown.native),
+        false => version == promise.version,
+    };
+    let is_right = value == Some(&promise.value) && is_whole;
+    // A later version need not be signed yet.
+    Ok(match (is_right, shown.included || version > promise.version) {
         (false, _) => ObjectCheckResult::Wrong(shown.native),
+        _ if version < promise.version => ObjectCheckResult::Outdated,
         (true, false) => ObjectCheckResult::Unproven,
         (true, true) => ObjectCheckResult::Right,
     })
@@ -140,6 +150,7 @@ pub(crate) async fn object_is_there(client: &mut ControlConnection, promise: &Ac
     match look_for(client, promise).await.context(what.clone())? {
         ObjectCheckResult::Right => Ok(()),
         ObjectCheckResult::Unproven => bail!("{what} has no proof of its leaf"),
+        ObjectCheckResult::Outdated => bail!("{what} lacks version {}", promise.version),
         ObjectCheckResult::Refused(refusal) => Err(refusal).context(what),
         ObjectCheckResult::Wrong(shown) => bail!("{what} has different content: {shown}"),
     }
@@ -168,6 +179,7 @@ mod tests {
             uuid: "u".into(),
             version: 1,
             value: "v".into(),
+            is_edition: false,
             leaves: vec![AcknowledgedLeaf { index, hash: Some(NodeHash(hash).to_string()) }],
         };
         let check = |promises: Vec<AcknowledgedObject>, heads: Vec<SeenHead>| {
