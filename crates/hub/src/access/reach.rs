@@ -44,7 +44,8 @@ impl AccessService {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
             entry => entry?,
         };
-        let header = entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());
+        let header =
+            entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());
         let Some(header) = header else { return Ok(Some(Recipients::Named)) };
         let Addressing::Audience { audience } = &header.terms().addressing else { return Ok(Some(Recipients::Named)) };
         let members = lineage::members(&local.store, &log, audience)?;

@@ -18,7 +18,7 @@ pub mod connector;
 mod error;
 mod feature;
 #[cfg(any(test, feature = "test-util"))]
-#[allow(clippy::unwrap_used, clippy::panic)]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 pub mod fixture;
 pub mod forwarding;
 mod hub_info;
