@@ -1,6 +1,7 @@
 //! A report's audience, which determines the parts of objects that the report may use.
 
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
+use minicbor::{Decode, Encode};
 
 /// The intended readers of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,15 +13,21 @@ pub struct ReportAudience {
 }
 
 /// The parts of a marking that determine whether a report may use a unit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct ReportMarking {
-    tlp: Tlp,
+    #[n(0)]
+    pub(crate) tlp: Tlp,
+    #[n(1)]
     pub(crate) pap: Pap,
     /// Whether release is limited to certain sharing groups, countries or hubs.
+    #[n(2)]
     is_limited: bool,
-    is_anonymous: bool,
+    #[n(3)]
+    pub(crate) is_anonymous: bool,
     /// Whether the unit is held for review, or identifies someone other than an attacker.
+    #[n(4)]
     is_excluded: bool,
+    #[n(5)]
     embargo_ends: u64,
 }
 

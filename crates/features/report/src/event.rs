@@ -6,7 +6,7 @@ use cresset_ui::text;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::activity::fact::REPORT_TAG;
+use crate::activity::extract::REPORT_TAG;
 use crate::model::{CitedObject, CountRow, Occurrences, Report};
 
 impl Report {

@@ -9,6 +9,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::{Json, Router};
 use cresset_gateway::body::read_body;
 use cresset_gateway::{Caller, HttpError, HubFeature, NavEntry};
+use cresset_hub::access::Extractor;
 use cresset_policy::ClientKind;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -18,6 +19,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::activity::extract::ActivityExtract;
 use crate::model::Report;
 use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
 use crate::selection::ActivitySelection;
@@ -42,6 +44,10 @@ impl ReportService {
 }
 
 impl HubFeature for ReportService {
+    fn extracts(&self) -> Vec<Extractor> {
+        vec![Extractor::of::<ActivityExtract>()]
+    }
+
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
     }

@@ -76,8 +76,7 @@ async fn show(
         }
         Ok((warnings, attached, all.iter().filter(|entry| entry.tlp == Tlp::Red).count()))
     });
-    let (open, counted, visit) =
-        tokio::join!(reading, activity.counted(viewer.account.principal()), note_visit(&viewer));
+    let (open, counted, visit) = tokio::join!(reading, activity.daily(viewer.account.principal()), note_visit(&viewer));
     let (warnings, attached, closed) = open?;
     let _ = visit?;
     let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));

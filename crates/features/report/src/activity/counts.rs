@@ -23,8 +23,6 @@ pub const HISTORY_DAYS: u64 = 182;
 pub struct ActivitySnapshot {
     /// When the snapshot was computed.
     pub at: UnixSeconds,
-    /// By day, oldest first. Withdrawn objects are left out.
-    pub days: Vec<DailyCount>,
     /// Participation metrics of hubs and contributors.
     pub participation: Participation,
     /// The objects that are not withdrawn, in the order of their arrival.
@@ -102,9 +100,7 @@ impl ActivitySnapshot {
         withdrawn.sort_by_key(|entry| entry.fact.withdrawn);
         let hub = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
         let postings = Postings::of(live.iter().map(|entry| &entry.fact), terms, hub);
-        let counted =
-            Self { at, days: Vec::new(), participation, live, withdrawn, classes, sizes, postings, checkpoint };
-        Self { days: counted.daily(None, u64::MAX, at.0), ..counted }
+        Self { at, participation, live, withdrawn, classes, sizes, postings, checkpoint }
     }
 
     /// Returns the daily counts before `end_day`, restricted to what `audience` may see, if given.

@@ -2,28 +2,21 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::AuthorisedView;
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::Formats;
-use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind};
-use cresset_interop::fields::texts;
-use cresset_interop::indicator::indicators;
 use cresset_interop::sector::Sectors;
 use cresset_interop::sightings::SightingKind;
-use cresset_interop::topic::topics;
 use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::cti::UnitKind;
-use cresset_protocol::object::marking::{Marking, Pap, Tlp};
-use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::marking::{Pap, Tlp};
 
+use super::arrival::Arrival;
+use super::extract::ActivityRow;
 use super::term::{ActivityTermKey, ObjectTerm, hash};
 use crate::audience::{ReportAudience, ReportMarking};
 
 /// Seconds of a day.
 pub const DAY_S: u64 = 86_400;
-/// The tag of a shared situation report. Values that it quotes from other objects are not counted again.
-pub(crate) const REPORT_TAG: &str = "situation-report";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ObjectAttribution {
@@ -91,61 +84,62 @@ pub(super) enum SharingDelay {
 impl ObjectStats {
     /// Computes an object's statistics. Returns `None` if it only refers to another object, as an early warning does to its alert.
     pub(super) fn of(
-        authorised: &AuthorisedView,
-        time: UnixSeconds,
+        arrival: &Arrival<'_>,
+        rows: Vec<ActivityRow>,
         formats: &Formats,
         lists: &WarningLists,
         sampling: u32,
     ) -> Option<Self> {
-        let view = authorised.view();
-        let handle = authorised.handle();
-        let media_type = view.share().media_type.as_str();
-        let schema = formats.schema(media_type);
-        let units = view.units();
-        let marking = units.of_kind(UnitKind::Container).next()?.marking.clone();
-        let alert = (media_type == ALERT_MEDIA_TYPE).then(|| formats.rebuild(view).ok()).flatten();
-        let alert: Option<Alert> = alert.and_then(|document| serde_json::from_slice(&document).ok());
-        if handle.is_reference() || alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
-            return None;
-        }
+        let (label, hub) = arrival.label_and_hub(&rows)?;
         let mut parts = Vec::new();
         let mut terms = Vec::new();
-        let mut is_report = false;
-        part_of(&mut parts, &marking);
-        for unit in units.iter() {
-            let Some((number, part)) = part_of(&mut parts, &unit.marking) else { continue };
-            part.sectors.add_unit(schema, &unit);
-            let named = topics(schema, &unit);
-            terms.extend(named.iter().filter_map(ActivityTermKey::of_topic).map(|key| ObjectTerm::new(key, number)));
-            is_report |=
-                unit.kind == UnitKind::Tag && texts(schema, &unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG);
-        }
-        let mut has_context = alert.as_ref().is_some_and(|alert| !alert.description.is_empty())
-            || parts.iter().any(|part| part.sectors != Sectors::default());
         let mut values = Vec::new();
-        let mut first_seen = None;
+        let mut contributor = None::<String>;
+        let mut first_seen = None::<u64>;
+        let mut warning = None;
         let mut listed = 0;
-        for indicator in indicators(schema, view) {
-            let Some((number, part)) = part_of(&mut parts, &indicator.marking) else { continue };
-            values.extend(indicator.observables.iter().map(|observable| hash(&observable.key())));
-            terms.extend(ActivityTermKey::of_indicator(&indicator).map(|(key, _)| ObjectTerm::new(key, number)));
-            first_seen = first_seen.into_iter().chain(indicator.first_seen).min();
-            has_context |= indicator.comment.is_some();
-            if indicator.to_detect {
-                part.indicators += 1;
-                listed += u32::from(!lists.find(&indicator.type_name, &indicator.value).is_empty());
+        let mut has_context = false;
+        let mut is_report = false;
+        let since = |then: u64| arrival.time.0.checked_sub(then).map(|delay| u32::try_from(delay).unwrap_or(u32::MAX));
+        for row in rows {
+            match row {
+                ActivityRow::Part(label, bits) => {
+                    let Some((_, part)) = part_of(&mut parts, label) else { continue };
+                    part.sectors = part.sectors.union(Sectors::from_bits(bits));
+                    has_context |= bits != 0;
+                }
+                ActivityRow::Contributor(name) => contributor = contributor.or(Some(name)),
+                ActivityRow::Topic(label, key) => {
+                    let Some((number, _)) = part_of(&mut parts, label) else { continue };
+                    terms.push(ObjectTerm::new(ActivityTermKey(key), number));
+                }
+                ActivityRow::Indicator(indicator) => {
+                    let Some((number, part)) = part_of(&mut parts, indicator.label) else { continue };
+                    for (value, is_compared) in indicator.values {
+                        values.push(value);
+                        terms.extend(is_compared.then(|| ObjectTerm::new(ActivityTermKey::of_value(value), number)));
+                    }
+                    first_seen = first_seen.into_iter().chain(indicator.first_seen).min();
+                    has_context |= indicator.has_comment;
+                    if let Some((type_name, value)) = &indicator.detected {
+                        part.indicators += 1;
+                        listed += u32::from(!lists.find(type_name, value).is_empty());
+                    }
+                }
+                ActivityRow::Alert { has_description, aware_at } => {
+                    has_context |= has_description;
+                    warning = aware_at.and_then(since).map(SharingDelay::Warning);
+                }
+                ActivityRow::Report => is_report = true,
             }
         }
-        let since = |then: u64| time.0.checked_sub(then).map(|delay| u32::try_from(delay).unwrap_or(u32::MAX));
-        let warning = alert.and_then(|alert| since(alert.aware_at?)).map(SharingDelay::Warning);
-        let hub = (!authorised.grant().is_anonymous() && !marking.strip_attribution).then_some(handle.origin);
         let mut fact = Self {
-            uuid: handle.object.uuid,
-            stamp: (handle.object.version, authorised.grant().digest()),
-            time,
-            source: Arc::new(ObjectAttribution { hub, contributor: cresset_hub::catalog::source_name(schema, units) }),
-            format: formats.get(media_type).ok()?.name(),
-            tlp: marking.tlp,
+            uuid: arrival.uuid,
+            stamp: arrival.stamp,
+            time: arrival.time,
+            source: Arc::new(ObjectAttribution { hub, contributor: contributor.unwrap_or_default() }),
+            format: formats.get(arrival.media_type).ok()?.name(),
+            tlp: label.tlp,
             parts: parts.into(),
             terms: if is_report { Box::default() } else { distinct(terms) },
             lacks_terms: false,
@@ -214,8 +208,7 @@ impl ObjectStats {
 }
 
 /// Finds or adds the part for a marking, with its index. Units beyond 256 distinct labels are not counted.
-fn part_of<'p>(parts: &'p mut Vec<LabelTotals>, marking: &Marking) -> Option<(u8, &'p mut LabelTotals)> {
-    let label = ReportMarking::of(marking);
+fn part_of(parts: &mut Vec<LabelTotals>, label: ReportMarking) -> Option<(u8, &mut LabelTotals)> {
     let position = parts.iter().position(|part| part.label == label).unwrap_or(parts.len());
     let number = u8::try_from(position).ok()?;
     if position == parts.len() {

@@ -1,10 +1,13 @@
 //! Counts of what was shared, for the report and for the console's situation and participation pages.
 //!
-//! Counting opens every recent object, so once a tally is requested it is updated in the background, and pages show its latest
-//! snapshot. A tally uses the viewer's access rights and counts nothing that policy hides. Viewers that policy treats alike share
-//! one. TLP:RED and exercises are never counted.
+//! Counting reads the extract of every recent object, so once a tally is requested it is updated in the background, and pages show
+//! its latest snapshot. A tally uses the viewer's access rights and counts nothing that policy hides. Viewers that policy treats
+//! alike share one. TLP:RED and exercises are never counted.
 
+mod arrival;
 mod counts;
+mod daily;
+pub(crate) mod extract;
 pub(crate) mod fact;
 pub mod indicators;
 pub(crate) mod postings;
@@ -12,65 +15,44 @@ mod tally;
 pub(crate) mod term;
 #[cfg(test)]
 mod tests;
+mod viewers;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, ReadLane, Reader};
+use cresset_hub::access::Principal;
 use cresset_hub::error::ServiceError;
-use cresset_policy::{Client, ClientKind, ExportSurface};
-use parking_lot::Mutex;
 
 pub(crate) use counts::CountedObject;
 pub use counts::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
+pub use daily::DailySnapshot;
+use daily::DailyTally;
 pub use fact::DAY_S;
 use tally::ActivityTally;
+pub(crate) use viewers::OUTPUT;
+use viewers::ViewerTallies;
 
-/// The kind of output that policy is asked to allow for counts and reports.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None);
-/// How long a page waits for the changes since the last count.
-const UPDATE_WAIT: Duration = Duration::from_millis(120);
-/// Older snapshots are not shown, because they would wrongly suggest that nothing has happened.
-const AGE_MAX: Duration = Duration::from_secs(300);
-/// The pause between background updates, as a multiple of the last update's duration, clamped to the bounds below.
-const PAUSE_FACTOR: u32 = 10;
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of tallies (running sharing statistics), one per group of viewers with equal access.
-const VIEWERS_MAX: usize = 8;
-/// Polling interval while waiting for a free tally slot.
-const ROOM_PAUSE: Duration = Duration::from_millis(20);
-/// Unused tallies are dropped after this time, which is longer than the interval of a weekly report.
-const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
-
-/// Maintains sharing statistics: one tally for each group of viewers with equal access.
+/// Maintains sharing statistics: daily counts, and details of each object for the viewers who ask for them.
 pub struct ActivityTracker {
-    context: GatewayContext,
-    /// Viewers with their last use time, least recently used first.
-    viewers: Mutex<Vec<(Arc<ViewerTally>, Instant)>>,
-    /// Counting stops when this is dropped.
-    alive: Arc<()>,
-}
-
-struct ViewerTally {
-    /// Constituents and other accounts with assets get their own tally, because their access depends on their assets.
-    key: (Client, Option<AccountId>),
-    principal: Mutex<Principal>,
-    tally: Arc<tokio::sync::Mutex<ActivityTally>>,
-    /// The latest snapshot, and when it was last confirmed to be current.
-    latest: Mutex<Option<(Arc<ActivitySnapshot>, Instant)>>,
+    daily: ViewerTallies<DailyTally>,
+    detailed: ViewerTallies<ActivityTally>,
 }
 
 impl ActivityTracker {
     /// Creates the service. Counting starts on first use.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), viewers: Mutex::default(), alive: Arc::new(()) }
+        Self { daily: ViewerTallies::new(context), detailed: ViewerTallies::new(context) }
     }
 
-    /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
+    /// Returns the principal's daily counts, or `None` until the first count under the current policy has finished.
+    pub async fn daily(&self, principal: Principal) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
+        self.daily.counted(principal).await
+    }
+
+    /// Like [`Self::daily`], with the details that reports, lists and participation need.
     pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
-        self.counted_within(principal, UPDATE_WAIT).await
+        self.detailed.counted(principal).await
     }
 
     /// Like [`Self::counted`], but waits up to `wait` for a free slot and for recent changes to be counted.
@@ -79,109 +61,22 @@ impl ActivityTracker {
         principal: Principal,
         wait: Duration,
     ) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
-        let deadline = tokio::time::Instant::now() + wait;
-        let viewer = loop {
-            match self.viewer(principal.clone()) {
-                Some(viewer) => break viewer,
-                None if tokio::time::Instant::now() >= deadline => return Ok(None),
-                None => tokio::time::sleep(ROOM_PAUSE).await,
-            }
-        };
-        if let Ok(updated) = tokio::time::timeout_at(deadline, self.update(viewer.clone())).await {
-            updated?;
-        }
-        let latest = viewer.latest.lock().clone();
-        let Some((latest, _)) = latest.filter(|(_, held)| held.elapsed() < AGE_MAX) else { return Ok(None) };
-        let now = self.read(viewer, |reader, _| Ok(reader.checkpoint()?)).await?;
-        Ok(now.has_basis_of(&latest.checkpoint).then_some(latest))
+        self.detailed.counted_within(principal, wait).await
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
     pub(crate) async fn run(&self) {
-        loop {
-            let began = Instant::now();
-            self.viewers.lock().retain(|(_, used)| used.elapsed() < IDLE_MAX);
-            let viewers = self.viewers.lock().clone();
-            for (viewer, _) in viewers {
-                if let Err(error) = self.update(viewer).await {
-                    tracing::warn!(%error, "cannot update the sharing statistics; retrying");
-                }
-            }
-            tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        }
+        tokio::join!(self.daily.run(), self.detailed.run());
     }
 
-    /// Keeps a tally ready for every personal account, so that the first console page has data. Runs until dropped.
+    /// Keeps daily counts ready for every personal account, so that the first console page has data. Runs until dropped.
     pub async fn prepare_for_people(&self) {
-        loop {
-            let accounts = self.context.accounts.snapshot();
-            for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
-                if self.viewers.lock().len() < VIEWERS_MAX {
-                    self.viewer(person.principal());
-                }
-            }
-            tokio::time::sleep(PAUSE_MIN).await;
-        }
+        self.daily.prepare_for_people().await;
     }
 
     /// Pauses counting for a principal until the returned guard is dropped.
     #[cfg(test)]
-    pub(crate) async fn pause(&self, principal: Principal) -> impl Sized + use<> {
-        self.viewer(principal).unwrap().tally.clone().lock_owned().await
-    }
-
-    /// Finds or creates the principal's tally. Returns `None` if all tally slots are currently in use.
-    fn viewer(&self, principal: Principal) -> Option<Arc<ViewerTally>> {
-        let client = Client { cleared: false, ..principal.client };
-        let is_alone = client.kind == ClientKind::Constituent || principal.assets.is_some();
-        let key = (client.clone(), is_alone.then_some(principal.account));
-        let principal = Principal { account: AccountId::of_connector("console"), client, ..principal };
-        let mut viewers = self.viewers.lock();
-        let viewer = match viewers.iter().position(|(viewer, _)| viewer.key == key) {
-            Some(position) => {
-                let (viewer, _) = viewers.remove(position);
-                *viewer.principal.lock() = principal;
-                viewer
-            }
-            None => {
-                if viewers.len() >= VIEWERS_MAX {
-                    // Evict constituents first, and never evict staff for them. Evicting a running count would free no memory.
-                    let is_idle = |viewer: &ViewerTally| viewer.tally.try_lock().is_ok();
-                    let constituent = viewers.iter().position(|(it, _)| it.key.1.is_some() && is_idle(it));
-                    let any = || viewers.iter().position(|(it, _)| key.1.is_none() && is_idle(it));
-                    let position = constituent.or_else(any)?;
-                    viewers.remove(position);
-                }
-                let principal = Mutex::new(principal);
-                Arc::new(ViewerTally { key, principal, tally: Arc::default(), latest: Mutex::default() })
-            }
-        };
-        viewers.push((viewer.clone(), Instant::now()));
-        Some(viewer)
-    }
-
-    /// Once started, the update continues even if this future is dropped.
-    async fn update(&self, viewer: Arc<ViewerTally>) -> Result<(), ServiceError> {
-        let mut tally = viewer.tally.clone().lock_owned().await;
-        self.read(viewer.clone(), move |reader, context| {
-            let counted = tally.update(reader, context)?.map(Arc::new);
-            let mut latest = viewer.latest.lock();
-            let counted = counted.or_else(|| latest.take().map(|(unchanged, _)| unchanged));
-            *latest = counted.map(|counted| (counted, Instant::now()));
-            Ok(())
-        })
-        .await
-    }
-
-    async fn read<T: Send + 'static>(
-        &self,
-        viewer: Arc<ViewerTally>,
-        work: impl FnOnce(&Reader<'_>, &GatewayContext) -> Result<T, ServiceError> + Send + 'static,
-    ) -> Result<T, ServiceError> {
-        let context = self.context.clone();
-        let alive = Arc::downgrade(&self.alive);
-        let principal = viewer.principal.lock().clone();
-        let read = move || work(&context.access.reader(principal, OUTPUT, alive), &context);
-        tokio::task::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
+    pub(crate) async fn pause(&self, principal: Principal) -> Box<dyn Send> {
+        Box::new(self.detailed.pause(principal).await)
     }
 }

@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccessService, ObjectHandle, ReadCheckpoint, ReadGrant, Reader};
+use cresset_hub::access::{ObjectHandle, ReadCheckpoint, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
+use super::arrival::{Arrival, newest};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
+use super::extract::{ActivityExtract, ActivityRow};
 use super::fact::{DAY_S, ObjectAttribution, ObjectStats};
 use super::term::{ObjectTerm, TermKeyKind, hash, repeated};
+use super::viewers::Tally;
 
-const FEED_PAGE: usize = 1_024;
-/// Versions of an object that are searched for the first visible one.
-const VERSIONS_MAX: usize = 64;
 /// Maximum number of value hashes in a tally (16 MB). Beyond it, values are sampled and their counts become estimates.
 const VALUES_MAX: usize = 2 << 20;
 /// Maximum number of terms in a tally (128 MB). The oldest are dropped, because sampling would miss most overlaps between hubs.
@@ -40,6 +41,7 @@ pub(super) struct ActivityTally {
 struct TallyUpdate<'a> {
     reader: &'a Reader<'a>,
     context: &'a GatewayContext,
+    lists: &'a WarningLists,
     since: UnixSeconds,
     /// Whether the roster may have changed.
     has_new_basis: bool,
@@ -53,9 +55,10 @@ fn withdrawn_at(context: &GatewayContext, handle: &ObjectHandle) -> Result<Optio
     Ok(Some(case.map_or(handle.stored, |case| case.since.max(handle.stored))))
 }
 
-impl ActivityTally {
-    /// Applies recent changes. Returns a new snapshot unless the previous one is still current.
-    pub(super) fn update(
+impl Tally for ActivityTally {
+    type Snapshot = ActivitySnapshot;
+
+    fn update(
         &mut self,
         reader: &Reader<'_>,
         context: &GatewayContext,
@@ -67,11 +70,12 @@ impl ActivityTally {
         let today = now.0 / DAY_S;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * DAY_S);
         let has_new_basis = !earlier.is_some_and(|earlier| earlier.has_basis_of(&checkpoint));
-        let round = TallyUpdate { reader, context, since, has_new_basis };
+        let guard = context.publisher.benign.guard();
+        let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
         let mut is_changed = summed_on != Some(today) || changed.is_none();
         let mut changed = match changed {
             Some(changed) => changed,
-            None => changed_since(&context.access, since)?.into_iter().chain(self.facts.keys().copied()).collect(),
+            None => self.scan(&round)?,
         };
         changed.append(&mut self.unsettled);
         for uuid in changed {
@@ -85,20 +89,49 @@ impl ActivityTally {
             return Ok(None);
         }
         self.facts.retain(|_, fact| fact.withdrawn.unwrap_or(fact.time) >= since);
-        self.values = self.facts.values().map(|fact| fact.values.len()).sum();
-        self.terms = self.facts.values().map(|fact| fact.terms.len()).sum();
+        self.measure();
         self.sources.retain(|source| Arc::strong_count(source) > 1);
         Ok(Some(ActivitySnapshot::of(self.facts.values(), self.sampling, now, checkpoint)))
+    }
+
+    fn checkpoint(snapshot: &ActivitySnapshot) -> &ReadCheckpoint {
+        &snapshot.checkpoint
+    }
+}
+
+impl ActivityTally {
+    /// Rereads most objects in one pass, and returns those that have to be read one by one.
+    fn scan(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+        let mut scanned = Vec::new();
+        let rest = round.reader.scan_extracts::<ActivityExtract>(round.since, |object, rows| {
+            let arrival = Arrival::scanned(object);
+            let known = self.remove(&object.uuid).filter(|it| it.stamp == arrival.stamp && it.consumers.is_empty());
+            let Some(mut fact) = known.or_else(|| self.new_fact(round, &arrival, rows).map(Arc::new)) else { return };
+            let went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { object.went_to_all };
+            if fact.went_to_all != went_to_all {
+                Arc::make_mut(&mut fact).went_to_all = went_to_all;
+            }
+            scanned.push(object.uuid);
+            self.insert(fact);
+        })?;
+        scanned.sort_unstable();
+        let was_scanned = |uuid: &ObjectUuid| scanned.binary_search(uuid).is_ok();
+        let mut rest = BTreeSet::from_iter(rest);
+        rest.extend(round.context.sightings.sighted_objects()?.into_iter().filter(was_scanned));
+        // The feed dates a withdrawal by the last arrival before it, which may be before the period.
+        rest.extend(self.facts.values().filter(|fact| fact.withdrawn.is_some()).map(|fact| fact.uuid));
+        self.facts.retain(|uuid, _| was_scanned(uuid) || rest.contains(uuid));
+        self.measure();
+        Ok(rest)
     }
 
     /// Rereads one object and returns whether the tally changed.
     fn read(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
         let TallyUpdate { reader, context, .. } = round;
-        let known = self.facts.remove(&uuid);
+        let known = self.remove(&uuid);
         let counted = known.is_some();
-        self.values -= known.as_ref().map_or(0, |fact| fact.values.len());
-        self.terms -= known.as_ref().map_or(0, |fact| fact.terms.len());
-        let Some((handle, grant, time)) = visible(reader, &uuid)? else { return Ok(counted) };
+        let Some((handle, time)) = newest(reader, &uuid)? else { return Ok(counted) };
+        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(counted) };
         let withdrawn = withdrawn_at(context, &handle)?;
         if withdrawn.unwrap_or(time) < round.since {
             return Ok(counted);
@@ -107,15 +140,9 @@ impl ActivityTally {
         let mut fact = match known.as_deref().filter(|fact| fact.stamp == stamp) {
             Some(unchanged) => unchanged.clone(),
             None => {
-                let Some(view) = reader.open_superseded(&handle)? else { return Ok(counted) };
-                let guard = context.publisher.benign.guard();
-                let formats = context.access.formats();
-                let lists = guard.warning_lists();
-                let Some(mut fact) = ObjectStats::of(&view, time, formats, lists, self.sampling) else {
-                    return Ok(counted);
-                };
-                fact.source = self.sources.get(&fact.source).cloned().unwrap_or(fact.source);
-                self.sources.insert(fact.source.clone());
+                let Some(found) = reader.extract::<ActivityExtract>(&handle)? else { return Ok(counted) };
+                let arrival = Arrival::of(&handle, &found.grant, time);
+                let Some(fact) = self.new_fact(round, &arrival, found.rows) else { return Ok(counted) };
                 fact
             }
         };
@@ -133,6 +160,34 @@ impl ActivityTally {
         let is_changed = unchanged.is_none();
         self.insert(unchanged.unwrap_or_else(|| Arc::new(fact)));
         Ok(is_changed)
+    }
+
+    fn new_fact(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        arrival: &Arrival<'_>,
+        rows: Vec<ActivityRow>,
+    ) -> Option<ObjectStats> {
+        let mut fact = ObjectStats::of(arrival, rows, round.context.access.formats(), round.lists, self.sampling)?;
+        match self.sources.get(&fact.source) {
+            Some(known) => fact.source = known.clone(),
+            None => {
+                self.sources.insert(fact.source.clone());
+            }
+        }
+        Some(fact)
+    }
+
+    fn measure(&mut self) {
+        self.values = self.facts.values().map(|fact| fact.values.len()).sum();
+        self.terms = self.facts.values().map(|fact| fact.terms.len()).sum();
+    }
+
+    fn remove(&mut self, uuid: &ObjectUuid) -> Option<Arc<ObjectStats>> {
+        let fact = self.facts.remove(uuid)?;
+        self.values -= fact.values.len();
+        self.terms -= fact.terms.len();
+        Some(fact)
     }
 
     fn insert(&mut self, fact: Arc<ObjectStats>) {
@@ -174,30 +229,4 @@ impl ActivityTally {
             }
         }
     }
-}
-
-/// Returns an object's newest version if visible (even if withdrawn), and when its first visible version was reported.
-fn visible(
-    reader: &Reader<'_>,
-    uuid: &ObjectUuid,
-) -> Result<Option<(ObjectHandle, ReadGrant, UnixSeconds)>, ServiceError> {
-    let mut versions = reader.versions(uuid)?;
-    let Some(newest) = versions.pop() else { return Ok(None) };
-    let Some(grant) = reader.superseded_grant(&newest)? else { return Ok(None) };
-    let mut time = reader.reported_at(&newest)?;
-    for earlier in versions.iter().take(VERSIONS_MAX) {
-        if reader.superseded_grant(earlier)?.is_some() {
-            time = reader.reported_at(earlier)?;
-            break;
-        }
-    }
-    Ok(Some((newest, grant, time)))
-}
-
-fn changed_since(access: &AccessService, time: UnixSeconds) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    let mut objects = BTreeSet::new();
-    for page in access.feed(access.cursor_at(time)?, FEED_PAGE) {
-        objects.extend(page?.objects());
-    }
-    Ok(objects)
 }

@@ -7,6 +7,7 @@ use cresset_interop::benign::is_checked;
 use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, TopicKind};
+use cresset_protocol::domain;
 
 const KIND_SHIFT: u32 = 54;
 const CVE_NUMBER_BITS: u32 = 40;
@@ -30,17 +31,21 @@ pub(crate) struct ActivityTermKey(pub(crate) u64);
 pub(crate) struct ObjectTerm(u64);
 
 impl ActivityTermKey {
-    /// Keys for the values that an attacker may control. Links are skipped, since citing the same page does not relate two reports.
+    /// Keys for the values that [are compared](is_compared).
     pub(crate) fn of_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
-        let values = indicator.observables.iter().filter(|value| indicator.type_name != "link" && is_checked(value));
-        values.map(|value| (Self::new(TermKeyKind::Value, hash(value)), value))
+        let values = indicator.observables.iter().filter(|value| is_compared(indicator, value));
+        values.map(|value| (Self::of_value(stable_hash(&value.key())), value))
+    }
+
+    pub(super) fn of_value(hash: u64) -> Self {
+        Self::new(TermKeyKind::Value, hash)
     }
 
     /// Returns the topic's key, or `None` for techniques and products, which unrelated campaigns also share.
     pub(crate) fn of_topic(topic: &Topic) -> Option<Self> {
         match topic.kind {
             TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => {
-                Some(Self::new(TermKeyKind::Topic, hash(topic)))
+                Some(Self::new(TermKeyKind::Topic, stable_hash(topic.key())))
             }
             TopicKind::Vulnerability => Self::of_cve(&topic.name),
             TopicKind::Technique | TopicKind::Product => None,
@@ -99,6 +104,16 @@ pub(super) fn repeated<I: Iterator<Item = (ActivityTermKey, u32)>>(pairs: impl F
         keys.extend(sorted.chunk_by(|one, other| one.0 == other.0).filter_map(|equal| Some(equal.get(1)?.0)));
     }
     keys
+}
+
+/// Whether an attacker may control a value. Links are skipped, since citing the same page does not relate two reports.
+pub(super) fn is_compared(indicator: &Indicator, value: &Observable) -> bool {
+    indicator.type_name != "link" && is_checked(value)
+}
+
+/// Unlike [`hash`], it is the same in every build, so it can be stored.
+pub(super) fn stable_hash(key: &str) -> u64 {
+    domain::AT_REST.digest(&[b"activity", key.as_bytes()]).first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
 pub(crate) fn hash(value: &impl Hash) -> u64 {

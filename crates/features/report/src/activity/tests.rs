@@ -1,13 +1,16 @@
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
-use cresset_hub::access::{CarriedMarkings, OutputTarget};
+use cresset_hub::access::Extractor;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::indicators::ParticipationMetrics;
+use super::viewers::Tally;
 use super::*;
+
+const WAIT: Duration = Duration::from_secs(600);
 
 struct Bench {
     hub: TestGateway,
@@ -34,8 +37,13 @@ impl Bench {
     }
 
     async fn counted(&self) -> Arc<ActivitySnapshot> {
-        self.activity.update(self.activity.viewer(self.viewer.clone()).unwrap()).await.unwrap();
-        self.activity.counted(self.viewer.clone()).await.unwrap().unwrap()
+        let counted = self.activity.counted_within(self.viewer.clone(), WAIT).await.unwrap().unwrap();
+        assert_eq!(self.days().await, counted.daily(None, u64::MAX, counted.at.0));
+        counted
+    }
+
+    async fn days(&self) -> Vec<DailyCount> {
+        self.activity.daily.counted_within(self.viewer.clone(), WAIT).await.unwrap().unwrap().days.clone()
     }
 
     async fn contributor(&self, name: &str) -> ParticipationMetrics {
@@ -69,7 +77,8 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     let counted = bench.counted().await;
     let hub = &counted.participation.hubs[&bench.hub.context.hub.id()];
     assert_eq!((hub.objects, hub.values, hub.active_weeks(), hub.contributors, hub.suggested_tier()), (2, 3, 2, 2, 1));
-    assert_eq!(counted.days[1].day - counted.days[0].day, 8);
+    let days = bench.days().await;
+    assert_eq!(days[1].day - days[0].day, 8);
 
     let order =
         LocalWithdrawalRequest { uuid: uuid(1), class: Class::Error, reason: "wrong".into(), by: "test".into() };
@@ -77,7 +86,10 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.objects, grid.withdrawn, bench.contributor("Hospital").await.first_reported), (0, 1, 2));
     let counted = bench.counted().await;
-    assert_eq!((counted.days.len(), counted.participation.hubs[&bench.hub.context.hub.id()].suggested_tier()), (1, 0));
+    assert_eq!(
+        (bench.days().await.len(), counted.participation.hubs[&bench.hub.context.hub.id()].suggested_tier()),
+        (1, 0)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,7 +103,7 @@ async fn red_and_exercises_count_for_nothing_even_for_the_cleared() {
     bench.publish(3, "Grid", &["tlp:green"], vec![domain("one"), red]).await;
 
     let counted = bench.counted().await;
-    assert_eq!(counted.days.iter().map(|day| (day.objects, day.indicators)).collect::<Vec<_>>(), [(1, 1)]);
+    assert_eq!(bench.days().await.iter().map(|day| (day.objects, day.indicators)).collect::<Vec<_>>(), [(1, 1)]);
     assert_eq!(counted.participation.contributors.len(), 1);
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.values, grid.first_reported), (1, 1));
@@ -110,11 +122,7 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
     peer.publisher.publish(None, event.to_string().into_bytes(), Default::default()).await.unwrap();
     let alive = Arc::new(());
     let mut tally = ActivityTally::default();
-    let reader = peer.access.reader(
-        bench.viewer.clone(),
-        OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None),
-        Arc::downgrade(&alive),
-    );
+    let reader = peer.access.reader(bench.viewer.clone(), OUTPUT, Arc::downgrade(&alive));
     let counted = tokio::task::block_in_place(|| {
         tally.update(&reader, &peer).unwrap();
         tally.shed_terms(2);
@@ -124,4 +132,27 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
     let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.fact));
     let keys: Vec<Vec<_>> = facts.iter().map(|fact| fact.keys(None, 0).collect()).collect();
     assert!(keys[0].len() == 1 && keys[0] == keys[1] && facts.iter().all(|fact| fact.lacks_terms), "{keys:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counts_from_extracts_equal_counts_from_objects_under_each_policy() {
+    let mut bench = Bench::start().await;
+    bench.hub.publish_mixed_markings().await;
+    let mut rounds = Vec::new();
+    for _ in 0..2 {
+        bench.activity = Arc::new(ActivityTracker::new(&bench.hub.context));
+        let mut results = Vec::new();
+        for policy in TestGateway::READ_POLICIES.into_iter().rev() {
+            bench.hub.adopt_policy(policy);
+            let counted = bench.counted().await;
+            let facts = Vec::from_iter(counted.live.iter().map(|it| (it.fact.terms.clone(), it.fact.went_to_all)));
+            let participation = &counted.participation;
+            results.push((bench.days().await, facts, participation.hubs.clone(), participation.contributors.clone()));
+        }
+        rounds.push(results);
+        let extractors = [Extractor::of::<extract::ActivityExtract>()];
+        tokio::task::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
+    }
+    assert_eq!(rounds[0], rounds[1]);
+    assert_eq!((rounds[0][0].1.len(), rounds[0][1].1.len()), (6, 7));
 }

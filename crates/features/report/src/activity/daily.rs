@@ -1,0 +1,116 @@
+//! Daily counts for the situation page. They need some 40 bytes of memory for each object, a tenth of what reports need.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{ReadCheckpoint, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_interop::Formats;
+use cresset_interop::sector::Sectors;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::{Pap, Tlp};
+
+use super::arrival::{Arrival, newest};
+use super::counts::{DailyCount, HISTORY_DAYS};
+use super::extract::{ActivityExtract, ActivityRow};
+use super::fact::DAY_S;
+use super::viewers::Tally;
+
+/// What the objects of a [`DailyCount`] share.
+type CountKey = (u64, Option<HubId>, &'static str, Tlp, Pap, Sectors);
+
+/// The daily counts that one kind of viewer may see.
+pub struct DailySnapshot {
+    /// By day, oldest first. Withdrawn objects are left out.
+    pub days: Vec<DailyCount>,
+    checkpoint: ReadCheckpoint,
+}
+
+#[derive(Default)]
+pub(super) struct DailyTally {
+    counts: Vec<DailyCount>,
+    positions: BTreeMap<CountKey, u32>,
+    /// For each UUID, the position of its count and the number of its indicators, to subtract them when it changes.
+    objects: BTreeMap<u128, (u32, u32)>,
+    /// It expires after a day, so old days do not pile up.
+    checkpoint: Option<ReadCheckpoint>,
+}
+
+impl Tally for DailyTally {
+    type Snapshot = DailySnapshot;
+
+    fn update(&mut self, reader: &Reader<'_>, context: &GatewayContext) -> Result<Option<DailySnapshot>, ServiceError> {
+        // Take the checkpoint, so that a failure forces a full reread.
+        let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
+        let first_day = (context.hub.now().0 / DAY_S).saturating_sub(HISTORY_DAYS);
+        let since = UnixSeconds(first_day * DAY_S);
+        let formats = context.access.formats();
+        let changed = match changed {
+            Some(changed) => Vec::from_iter(changed),
+            None => {
+                *self = Self::default();
+                reader.scan_extracts::<ActivityExtract>(since, |object, rows| {
+                    self.add(&Arrival::scanned(object), &rows, formats);
+                })?
+            }
+        };
+        for uuid in changed.iter().take_while(|_| !reader.is_cancelled()) {
+            self.remove(uuid);
+            if let Some((handle, time)) = newest(reader, uuid)?.filter(|(it, time)| !it.is_withdrawn && *time >= since)
+                && let Some(found) = reader.extract::<ActivityExtract>(&handle)?
+            {
+                self.add(&Arrival::of(&handle, &found.grant, time), &found.rows, formats);
+            }
+        }
+        if reader.is_cancelled() {
+            return Ok(None);
+        }
+        self.checkpoint = Some(checkpoint.clone());
+        let counts = self.positions.values().filter_map(|position| self.counts.get(*position as usize));
+        let days = counts.filter(|count| count.objects > 0 && count.day >= first_day).cloned().collect();
+        Ok(Some(DailySnapshot { days, checkpoint }))
+    }
+
+    fn checkpoint(snapshot: &DailySnapshot) -> &ReadCheckpoint {
+        &snapshot.checkpoint
+    }
+}
+
+impl DailyTally {
+    fn add(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) {
+        let Some((label, hub)) = arrival.label_and_hub(rows) else { return };
+        let Ok(format) = formats.get(arrival.media_type).map(|format| format.name()) else { return };
+        let mut pap = label.pap;
+        let mut sectors = Sectors::default();
+        let mut indicators = 0;
+        for row in rows {
+            match row {
+                ActivityRow::Part(label, bits) => {
+                    pap = pap.max(label.pap);
+                    sectors = sectors.union(Sectors::from_bits(*bits));
+                }
+                ActivityRow::Indicator(indicator) => indicators += u32::from(indicator.detected.is_some()),
+                _ => {}
+            }
+        }
+        let day = arrival.time.0 / DAY_S;
+        let position = *self.positions.entry((day, hub, format, label.tlp, pap, sectors)).or_insert_with(|| {
+            self.counts.push(DailyCount { day, hub, format, tlp: label.tlp, pap, sectors, objects: 0, indicators: 0 });
+            self.counts.len() as u32 - 1
+        });
+        if let Some(count) = self.counts.get_mut(position as usize) {
+            count.objects += 1;
+            count.indicators += u64::from(indicators);
+        }
+        self.objects.insert(u128::from_be_bytes(arrival.uuid.0), (position, indicators));
+    }
+
+    fn remove(&mut self, uuid: &ObjectUuid) {
+        if let Some((position, indicators)) = self.objects.remove(&u128::from_be_bytes(uuid.0))
+            && let Some(count) = self.counts.get_mut(position as usize)
+        {
+            count.objects -= 1;
+            count.indicators -= u64::from(indicators);
+        }
+    }
+}

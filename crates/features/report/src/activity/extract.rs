@@ -1,0 +1,134 @@
+//! What is stored of every object for counting.
+
+use cresset_hub::access::{Extract, ExtractKind, RowWriter};
+use cresset_hub::catalog::source_name;
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind};
+use cresset_interop::fields::texts;
+use cresset_interop::indicator::{Indicator, located_indicators};
+use cresset_interop::sector::Sectors;
+use cresset_interop::topic::topics;
+use cresset_interop::{FormatCategory, Formats, category};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
+use minicbor::{Decode, Encode};
+
+use super::term::{ActivityTermKey, is_compared, stable_hash};
+use crate::audience::ReportMarking;
+
+/// The tag of a shared situation report. Values that it quotes from other objects are not counted again.
+pub(crate) const REPORT_TAG: &str = "situation-report";
+
+/// Has no rows for an object that only refers to another, as an early warning does to its alert.
+pub(crate) struct ActivityExtract;
+
+#[derive(Encode, Decode)]
+pub(crate) enum ActivityRow {
+    /// The label of some units, and the bits of their sectors. The first row is that of the object as a whole.
+    #[n(0)]
+    Part(#[n(0)] ReportMarking, #[n(1)] u32),
+    /// An organisation that created the object. The first one counts.
+    #[n(1)]
+    Contributor(#[n(0)] String),
+    /// The [`ActivityTermKey`] of a campaign or vulnerability.
+    #[n(2)]
+    Topic(#[n(0)] ReportMarking, #[n(1)] u64),
+    #[n(3)]
+    Indicator(#[n(0)] IndicatorRow),
+    #[n(4)]
+    Alert {
+        #[n(0)]
+        has_description: bool,
+        #[n(1)]
+        aware_at: Option<u64>,
+    },
+    /// The object has the [`REPORT_TAG`].
+    #[n(5)]
+    Report,
+}
+
+#[derive(Encode, Decode)]
+pub(crate) struct IndicatorRow {
+    #[n(0)]
+    pub(super) label: ReportMarking,
+    #[n(1)]
+    pub(super) has_comment: bool,
+    #[n(2)]
+    pub(super) first_seen: Option<u64>,
+    /// Type and value if it is for detection. Warning lists change, so they are checked on reading.
+    #[n(3)]
+    pub(super) detected: Option<(String, String)>,
+    /// The hash of each value, and whether reports compare that value between hubs.
+    #[n(4)]
+    pub(super) values: Vec<(u64, bool)>,
+}
+
+impl Extract for ActivityExtract {
+    const KIND: ExtractKind = ExtractKind::Activity;
+    const REVISION: u8 = 0;
+    const IS_SCANNED: bool = true;
+    type Row = ActivityRow;
+
+    fn covers(media_type: &str) -> bool {
+        category(media_type) == FormatCategory::Content
+    }
+
+    fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ActivityRow>) {
+        let media_type = view.share().media_type.as_str();
+        let schema = formats.schema(media_type);
+        let units = || view.units().iter().enumerate();
+        let Some((top, container)) = units().find(|(_, unit)| unit.kind == UnitKind::Container) else { return };
+        let mut alert = None::<Alert>;
+        if media_type == ALERT_MEDIA_TYPE {
+            rows.depends(top, 0..view.units().len());
+            alert = formats.rebuild(view).ok().and_then(|document| serde_json::from_slice(&document).ok());
+        }
+        if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
+            return;
+        }
+        add_unit(schema, top, &container, rows);
+        for (number, unit) in units().filter(|(number, _)| *number != top) {
+            add_unit(schema, number, &unit, rows);
+        }
+        if let Some(Alert { description, aware_at, .. }) = alert {
+            rows.push(top, &ActivityRow::Alert { has_description: !description.is_empty(), aware_at });
+        }
+        for (number, enclosing, indicator) in located_indicators(schema, view) {
+            rows.depends(number, enclosing);
+            rows.push(number, &ActivityRow::Indicator(IndicatorRow::of(indicator)));
+        }
+    }
+}
+
+impl IndicatorRow {
+    fn of(indicator: Indicator) -> Self {
+        let values = indicator.observables.iter().map(|it| (stable_hash(&it.key()), is_compared(&indicator, it)));
+        Self {
+            label: ReportMarking::of(&indicator.marking),
+            has_comment: indicator.comment.is_some(),
+            first_seen: indicator.first_seen,
+            values: values.collect(),
+            detected: indicator.to_detect.then_some((indicator.type_name, indicator.value)),
+        }
+    }
+}
+
+fn add_unit(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWriter<'_, ActivityRow>) {
+    let label = ReportMarking::of(&unit.marking);
+    let mut sectors = Sectors::default();
+    sectors.add_unit(schema, unit);
+    rows.push_distinct(number, &ActivityRow::Part(label, sectors.to_bits()));
+    for key in topics(schema, unit).iter().filter_map(ActivityTermKey::of_topic) {
+        rows.push_distinct(number, &ActivityRow::Topic(label, key.0));
+    }
+    match unit.kind {
+        UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG) => {
+            rows.push_distinct(number, &ActivityRow::Report);
+        }
+        UnitKind::Container | UnitKind::Other if texts(schema, unit, FieldRoles::CREATOR_NAME).next().is_some() => {
+            let name = source_name(schema, &std::iter::once(unit.clone()).collect());
+            rows.push_distinct(number, &ActivityRow::Contributor(name));
+        }
+        _ => {}
+    }
+}
