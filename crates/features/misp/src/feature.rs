@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::{HubFeature, TargetStatus};
-use cresset_hub::access::OutputTarget;
+use cresset_hub::access::{Extractor, OutputTarget};
 use cresset_hub::error::ServiceError;
 use cresset_interop::misp::server::EventName;
 use cresset_protocol::ids::ObjectUuid;
@@ -14,9 +14,14 @@ use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::gateway::MispGateway;
+use crate::reader::IndexExtract;
 use crate::{api, control, erasure};
 
 impl HubFeature for MispGateway {
+    fn extracts(&self) -> Vec<Extractor> {
+        vec![Extractor::of::<IndexExtract>()]
+    }
+
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         api::routes().with_state(self.api.clone())
     }

@@ -2,6 +2,8 @@
 //!
 //! The feed needs an API key in its headers. There is no `hashes.csv`, because short values are easily recovered from hashes.
 
+use std::ops::ControlFlow;
+
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
@@ -51,13 +53,13 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
         body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
         if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(()) }
     };
-    for handle in reader.scan(&Query::default()) {
-        let handle = handle?;
-        match reader.index_line(&handle)? {
+    reader.index_lines::<ApiError>(&Query::default(), |handle, entry| {
+        match entry {
             Some(entry) => add(&handle.object.uuid, entry.fields())?,
-            None => retired.extend(reader.was_visible(&handle)?.then_some(handle.object.uuid)),
+            None => retired.extend(reader.was_visible(handle)?.then_some(handle.object.uuid)),
         }
-    }
+        Ok(ControlFlow::Continue(()))
+    })?;
     for event in retired {
         reader.tombstone(&event)?.map_or(Ok(()), |tombstone| add(&event, tombstone.fields()))?;
     }

@@ -1,13 +1,11 @@
 //! Published events.
 
 use cresset_hub::access::{
-    AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, ScanStep, SearchTerm, TermMatcher, ValueMatches,
-    Visibility,
+    AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, SearchTerm, TermMatcher, ValueMatches, Visibility,
 };
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
-    EventName, EventPortions, IndexEntry, IndexSelection, PackedEntry, ServerContext, annotation_events, first_uuid,
-    portable_uuid,
+    EventName, EventPortions, IndexEntry, PackedEntry, ServerContext, annotation_events, first_uuid, portable_uuid,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
@@ -22,7 +20,7 @@ use crate::organisations::{host, member};
 /// For events with at least this many parts, a metadata-only response registers only the numeric ids that it may show.
 const LAZY_IDS_UNITS_MIN: usize = 10_000;
 
-/// An event's cached index entry. It has no local tags, because the cache is shared between organisations.
+/// The index entry of a draft or converted object. It has no local tags, because organisations share the cache.
 pub(super) struct CachedIndexEntry(pub(super) PackedEntry);
 
 impl Memo for CachedIndexEntry {
@@ -32,23 +30,6 @@ impl Memo for CachedIndexEntry {
 }
 
 impl<'a> EventReader<'a> {
-    /// Visits the index entry of each visible event that may match `selection`, in UUID order.
-    pub(crate) fn index(
-        &self,
-        selection: &IndexSelection,
-        visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> ScanStep,
-    ) -> Result<(), StoreError> {
-        for handle in self.scan(&self.query(selection)?) {
-            let handle = handle?;
-            if let Some(line) = self.index_line(&handle)?
-                && visit(&handle, line)?.is_break()
-            {
-                break;
-            }
-        }
-        Ok(())
-    }
-
     /// One event; `None` if it is absent or hidden.
     pub(crate) fn event(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
         let number = match self.events.ids.resolve(name)? {
@@ -136,18 +117,6 @@ impl<'a> EventReader<'a> {
         }
         let is_covered = |handle: &ObjectHandle| self.covers(&handle.object.uuid) && self.serves_format(handle);
         self.objects.scan(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
-    }
-
-    /// The event's entry in `/events/index`, with local tags; `None` if the event is hidden or unreadable.
-    pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
-        if !self.is_event(handle)? {
-            return Ok(None);
-        }
-        let line = self.objects.derive(handle, |authorised| self.line(authorised))?.and_then(|line| line.0.unpack());
-        Ok(line.map(|line| match self.local_tags.contains_key(&handle.object.uuid) {
-            true => line.with_local_tags(self.local_tags_of(&handle.object.uuid)),
-            false => line,
-        }))
     }
 
     /// An index entry sufficient for [`IndexEntry::minimal`]. Opens the event only if its summary does not determine the creator.

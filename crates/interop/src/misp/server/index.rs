@@ -13,9 +13,9 @@ use super::{ElementKind, Fields, ServedEvent, members, moment, portable_uuid, te
 pub struct IndexEntry {
     pub(super) event: Fields,
     /// The number of attributes that have each tag, by tag name and colour.
-    attribute_tags: BTreeMap<(String, String), usize>,
+    pub(super) attribute_tags: BTreeMap<(String, String), usize>,
     /// The kind and UUID of each element except attributes, so that a lookup loads only the event that contains it.
-    others: BTreeSet<(ElementKind, ObjectUuid)>,
+    pub(super) others: BTreeSet<(ElementKind, ObjectUuid)>,
 }
 
 /// An [`IndexEntry`] for a cache: as text its fields take a fifth of the memory.
@@ -43,7 +43,8 @@ impl PackedEntry {
     }
 }
 
-const FIELDS: [&str; 22] = [
+/// Stored entries refer to these by position.
+pub(super) const FIELDS: [&str; 22] = [
     "id",
     "org_id",
     "date",

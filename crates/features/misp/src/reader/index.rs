@@ -1,0 +1,138 @@
+//! Entries of the event index, from stored extracts.
+
+use std::ops::ControlFlow;
+
+use cresset_hub::access::{Extract, ExtractKind, Extracted, ObjectHandle, Query, RowWriter, ScanStep};
+use cresset_interop::Formats;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::misp::server::{IndexEntry, IndexPart, IndexSelection, ServerContext};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+
+use super::EventReader;
+use super::converted::is_converted;
+use super::view::log_rebuild_error;
+use crate::organisations::{host, member};
+
+/// Events whose entries are read together.
+const BATCH: usize = 256;
+
+/// An event's index entry, without what depends on the roster or the caller.
+pub(crate) struct IndexExtract;
+
+impl Extract for IndexExtract {
+    const KIND: ExtractKind = ExtractKind::MispIndex;
+    const REVISION: u8 = 0;
+    const USES_ALL_UNITS: bool = true;
+    type Row = IndexPart;
+
+    fn covers(media_type: &str) -> bool {
+        media_type == MISP_MEDIA_TYPE
+    }
+
+    fn extract(_: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, IndexPart>) {
+        let parts = IndexEntry::parts_of(view.clone()).map_err(|error| log_rebuild_error(&view.share().uuid, error));
+        parts.unwrap_or_default().iter().for_each(|part| rows.push(0, part));
+    }
+}
+
+impl EventReader<'_> {
+    /// Visits the index entry of each visible event that may match `selection`, in UUID order.
+    pub(crate) fn index(
+        &self,
+        selection: &IndexSelection,
+        visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> ScanStep,
+    ) -> Result<(), StoreError> {
+        self.index_lines(&self.query(selection)?, |handle, line| {
+            line.map_or(Ok(ControlFlow::Continue(())), |line| visit(handle, line))
+        })
+    }
+
+    /// Visits each event that may match a query with its [`Self::index_line`], in UUID order.
+    pub(crate) fn index_lines<E: From<StoreError>>(
+        &self,
+        query: &Query,
+        mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
+    ) -> Result<(), E> {
+        let mut scan = self.scan(query).fuse().peekable();
+        while scan.peek().is_some() {
+            let handles = scan.by_ref().take(BATCH).collect::<Result<Vec<_>, StoreError>>()?;
+            let events = handles.iter().filter(|handle| !is_converted(handle));
+            self.events.ids.register(&Vec::from_iter(events.map(|handle| handle.object.uuid)));
+            for (handle, found) in handles.iter().zip(self.objects.extracts::<IndexExtract>(&handles)?) {
+                let line = found?.map_or(Ok(None), |found| self.line_of(handle, found))?;
+                if visit(handle, line)?.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The event's entry in `/events/index`, with local tags; `None` if the event is hidden or unreadable.
+    pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+        let Some(found) = self.objects.extract::<IndexExtract>(handle)? else { return Ok(None) };
+        if !is_converted(handle) {
+            self.events.ids.register(&[handle.object.uuid]);
+        }
+        self.line_of(handle, found)
+    }
+
+    /// The event's numeric id must be registered.
+    fn line_of(&self, handle: &ObjectHandle, found: Extracted<IndexPart>) -> Result<Option<IndexEntry>, StoreError> {
+        if !self.is_event(handle)? {
+            return Ok(None);
+        }
+        let uuid = &handle.object.uuid;
+        let line = if is_converted(handle) {
+            self.objects.derive(handle, |authorised| self.line(authorised))?.and_then(|line| line.0.unpack())
+        } else {
+            let host = host(&self.events.hub);
+            let creator = member(&self.events.hub, &handle.origin).filter(|_| !found.grant.is_anonymous());
+            let creator = creator.as_ref().unwrap_or(&host);
+            let context = ServerContext { host: &host, creator, published: handle.stored };
+            IndexEntry::from_parts(found.rows, uuid, self.events.ids.numbering().number_of(uuid), context)
+        };
+        Ok(line.map(|line| match self.local_tags.contains_key(uuid) {
+            true => line.with_local_tags(self.local_tags_of(uuid)),
+            false => line,
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cresset_gateway::HubFeature;
+    use cresset_gateway::accounts::AccountKind;
+    use cresset_gateway::fixture::TestGateway;
+
+    use crate::MispGateway;
+    use crate::contributions::Contributions;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn index_and_manifest_from_extracts_equal_those_from_objects_under_each_policy() {
+        let mut hub = TestGateway::start().await;
+        let context = hub.context.clone();
+        let queue = context.storage.contributions();
+        let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
+        let gateway = Arc::new(MispGateway::open(&context, contributions, hub.directory(), None, Vec::new()).unwrap());
+        hub.mount(gateway.clone());
+        let keys = [AccountKind::Person, AccountKind::Constituent].map(|kind| hub.account(kind, &[]));
+        hub.publish_mixed_markings().await;
+        let mut rounds = [Vec::new(), Vec::new()];
+        for lists in &mut rounds {
+            for policy in TestGateway::READ_POLICIES {
+                hub.adopt_policy(policy);
+                for key in &keys {
+                    lists.push(hub.get(key, "/events/index").await.text());
+                    lists.push(hub.get(key, "/feed/manifest.json").await.text());
+                }
+            }
+            tokio::task::block_in_place(|| context.access.update_extracts(&gateway.extracts())).unwrap();
+        }
+        assert_eq!(rounds[0], rounds[1]);
+        assert!(rounds[0].iter().all(|list| list.contains("Event 1")), "{:?}", rounds[0]);
+    }
+}
