@@ -13,7 +13,7 @@ use axum::{Json, Router};
 use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as};
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Extractor, Reader};
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
@@ -24,6 +24,7 @@ use utoipa_axum::routes;
 
 use crate::csv::items_csv;
 use crate::feed::{ConcernList, ConcernSelection};
+use crate::hosts::HostsExtract;
 use crate::service::ConcernService;
 use crate::views::OUTPUT;
 use crate::{control, pages};
@@ -88,6 +89,10 @@ fn routes() -> OpenApiRouter<Arc<ConcernService>> {
 }
 
 impl HubFeature for ConcernService {
+    fn extracts(&self) -> Vec<Extractor> {
+        vec![Extractor::of::<HostsExtract>()]
+    }
+
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().with_state(self)
     }

@@ -15,6 +15,7 @@ mod control;
 mod csv;
 mod feed;
 mod gateway;
+mod hosts;
 mod item;
 mod matcher;
 mod news;

@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{
-    AccessService, AuthorisedView, CarriedMarkings, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
+    AccessService, CarriedMarkings, Extract, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
 };
 use cresset_interop::assets::{Asset, Assets};
+use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_provenance::StoreError;
 
+use crate::hosts::HostsExtract;
 use crate::reason::AssetMatchReason;
-use crate::subjects::{FORMATS, ObjectAssetIndex};
+use crate::subjects::ObjectAssetIndex;
 
 /// The kind of output that policy is asked to allow for constituents' feeds and notifications.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise);
@@ -98,23 +100,32 @@ impl<'a> ObjectViewCache<'a> {
             return Ok(*known);
         }
         let reader = self.reader(who.clone(), output).ignoring_assets();
-        let handle = self.handle;
-        let is_matched = handle.media_type().is_some_and(|format| FORMATS.contains(&format));
+        let is_matched = self.handle.media_type().is_some_and(|it| it == CSAF_MEDIA_TYPE || HostsExtract::covers(it));
         let grant = if is_matched { self.grant(&reader)? } else { None };
-        let digest = grant.map(|grant| grant.digest());
-        if let Some(digest) = digest.filter(|digest| !self.subjects.contains_key(digest)) {
-            let read = |shown: AuthorisedView| {
-                let mut subjects = ObjectAssetIndex::of(self.access.formats(), shown.view());
-                subjects.is_personal |= shown.grant().kind() == ObjectKind::Telemetry;
-                subjects
-            };
-            let subjects = match self.is_current {
-                true => reader.derive(handle, |shown| Some(read(shown)))?,
-                false => reader.open_superseded(handle)?.map(read).map(Arc::new),
-            };
+        let digest = grant.as_ref().map(ReadGrant::digest);
+        if let Some((grant, digest)) = grant.zip(digest).filter(|(_, digest)| !self.subjects.contains_key(digest)) {
+            let subjects = self.index(&reader, &grant)?;
             self.subjects.insert(digest, subjects.unwrap_or_default());
         }
         self.by_client.insert(client, digest);
         Ok(digest)
+    }
+
+    fn index(&self, reader: &Reader<'_>, grant: &ReadGrant) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
+        if let Some(known) = reader.memoised(grant) {
+            return Ok(Some(known));
+        }
+        // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
+        let read = if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
+            let shown = reader.open_uncached(self.handle)?;
+            shown.map(|it| (ObjectAssetIndex::of_advisory(self.access.formats(), it.view()), it.grant().digest()))
+        } else {
+            let found = reader.extract::<HostsExtract>(self.handle)?;
+            found.map(|it| (ObjectAssetIndex::of_hosts(it.rows), it.grant.digest()))
+        };
+        let Some((mut index, digest)) = read else { return Ok(None) };
+        index.is_personal |= grant.kind() == ObjectKind::Telemetry;
+        let is_cached = self.is_current && digest == grant.digest();
+        Ok(Some(if is_cached { reader.memoise(grant, || index) } else { Arc::new(index) }))
     }
 }

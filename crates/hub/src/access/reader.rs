@@ -262,6 +262,11 @@ impl Reader<'_> {
         grant.memo::<T>().is_some()
     }
 
+    /// The value that [`Self::memoise`] has cached for a grant.
+    pub fn memoised<T: Memo>(&self, grant: &ReadGrant) -> Option<Arc<T>> {
+        grant.memo()
+    }
+
     /// Caches a computed value for all grants that show the same part of a version.
     pub fn memoise<T: Memo>(&self, grant: &ReadGrant, make: impl FnOnce() -> T) -> Arc<T> {
         grant.memo().unwrap_or_else(|| {

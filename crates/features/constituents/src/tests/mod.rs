@@ -229,3 +229,33 @@ mod slow {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn feeds_from_extracts_equal_feeds_from_objects_under_each_policy() {
+    let (mut hub, concerns) = start().await;
+    let extractors = cresset_gateway::HubFeature::extracts(&*concerns);
+    drop(concerns);
+    let keys = [
+        constituent(&hub, "Grid", &[TestPermission::NeedToKnow], &["198.51.100.0/24"]),
+        constituent(&hub, "Town", &[], &["198.51.100.0/24", "203.0.113.0/24"]),
+    ];
+    hub.publish_mixed_markings().await;
+    let from_objects = feeds_under_each_policy(&hub, &keys).await;
+    assert!(from_objects.iter().all(|feed| feed.contains("198.51.100.101") && !feed.contains("198.51.100.104")));
+    tokio::task::block_in_place(|| hub.context.access.update_extracts(&extractors)).unwrap();
+    hub = hub.restart().await;
+    let concerns = Arc::new(ConcernService::new(&hub.context));
+    hub.mount(concerns);
+    assert_eq!(feeds_under_each_policy(&hub, &keys).await, from_objects);
+}
+
+async fn feeds_under_each_policy(hub: &TestGateway, keys: &[String]) -> Vec<String> {
+    let mut feeds = Vec::new();
+    for policy in TestGateway::READ_POLICIES {
+        hub.adopt_policy(policy);
+        for key in keys {
+            feeds.push(hub.get(key, "/feeds/mine?format=csv").await.text());
+        }
+    }
+    feeds
+}

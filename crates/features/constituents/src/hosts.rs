@@ -1,0 +1,138 @@
+//! The hosts that an object names, as a stored extract.
+
+use cresset_hub::access::{Extract, ExtractKind, RowWriter};
+use cresset_interop::Formats;
+use cresset_interop::assets::VictimUnits;
+use cresset_interop::fields::text;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::json::keys;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::observable::{Observable, of_unit_in};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
+use minicbor::{Decode, Encode};
+
+/// The IntelMQ fields that describe a match. Free text is left out: it may be hidden from a constituent that sees the event.
+const EVENT_KINDS: [&str; 3] = ["classification.type", "classification.identifier", "malware.name"];
+/// The MISP attribute type for links to reports, which are not indicators.
+const REFERENCE: &str = "link";
+
+pub(crate) struct HostsExtract;
+
+#[derive(Encode, Decode)]
+pub(crate) enum HostRow {
+    /// The whole object is victim data.
+    #[n(0)]
+    Personal,
+    /// What one unit says, and its hosts as canonical text.
+    #[n(1)]
+    Hosts(#[n(0)] HostReport, #[n(1)] Vec<String>),
+}
+
+#[derive(Clone, Encode, Decode)]
+pub(crate) struct HostReport {
+    #[n(0)]
+    pub(crate) is_victim: bool,
+    #[n(1)]
+    pub(crate) is_exercise: bool,
+    #[n(2)]
+    pub(crate) kind: String,
+    #[n(3)]
+    pub(crate) time: Option<String>,
+    /// Shown instead of the host that matches.
+    #[n(4)]
+    pub(crate) value: Option<String>,
+}
+
+impl Extract for HostsExtract {
+    const KIND: ExtractKind = ExtractKind::Hosts;
+    const REVISION: u8 = 0;
+    type Row = HostRow;
+
+    /// Sightings and benign lists also mention assets, but should not cause notifications.
+    fn covers(media_type: &str) -> bool {
+        [INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE].contains(&media_type)
+    }
+
+    fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, HostRow>) {
+        let schema = formats.schema(&view.share().media_type);
+        let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
+        if let Some((number, _)) = container.filter(|(_, unit)| is_personal(unit)) {
+            rows.push(number, &HostRow::Personal);
+        }
+        // Match victims by the same identifiers that `Reader` uses to show a unit to the asset's owner.
+        let victims = VictimUnits::of(schema, view, |_, _, _| true);
+        let mut victims = victims.units().peekable();
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        let mut attack = None::<(PathStep, usize, HostReport)>;
+        for (number, unit) in view.units().iter().enumerate() {
+            let identifiers = victims.next_if(|(at, _)| *at == number).map(|(_, identifiers)| identifiers);
+            if identifiers.is_some_and(<[_]>::is_empty) || (identifiers.is_none() && unit.type_name == REFERENCE) {
+                continue;
+            }
+            let mut values = identifiers.map_or_else(|| Vec::from_iter(of_unit_in(schema, &unit)), <[_]>::to_vec);
+            if is_batch && identifiers.is_none() {
+                let system = event_text(&unit, "source.asn").and_then(|number| number.parse().ok());
+                values.extend(system.map(Observable::AutonomousSystem));
+            }
+            if values.is_empty() || schema.is_deleted(&unit) {
+                continue;
+            }
+            let mut report = HostReport::of(schema, &unit, identifiers.is_some());
+            if let Some(event) = unit.attributes.first().and_then(|field| field.path.get(1)).filter(|_| is_batch) {
+                // One IntelMQ event is stored as several units, the attack first. Later ones inherit its kind and time.
+                match &attack {
+                    Some((same, first, own)) if same == event => {
+                        rows.depends(number, [*first]);
+                        (report.kind, report.time) = (own.kind.clone(), own.time.clone())
+                    }
+                    _ => report.describe_event(&unit),
+                }
+                if unit.uuid.is_some() && !report.is_victim {
+                    attack = Some((event.clone(), number, report.clone()));
+                }
+            }
+            let hosts = Vec::from_iter(values.iter().filter(|value| is_host(value)).map(Observable::to_string));
+            if !hosts.is_empty() {
+                report.value.take_if(|value| hosts.iter().all(|host| host.as_str() == value.as_str()));
+                rows.push(number, &HostRow::Hosts(report, hosts));
+            }
+        }
+    }
+}
+
+impl HostReport {
+    fn of(schema: &dyn Schema, unit: &Unit, is_victim: bool) -> Self {
+        let texts = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE;
+        let is_plain = |field: &&Attribute| field.coarser_of().is_none() && !schema.roles(unit, field).has(texts);
+        let value = schema.value(unit).filter(is_plain).and_then(text).map(String::from);
+        Self { is_victim, is_exercise: unit.marking.exercise, value, kind: unit.type_name.clone(), time: None }
+    }
+
+    fn describe_event(&mut self, unit: &Unit) {
+        let mut kinds: Vec<String> = EVENT_KINDS.iter().filter_map(|key| event_text(unit, key)).collect();
+        kinds.dedup();
+        kinds.extend(event_text(unit, "source.port").map(|port| format!("port {port}")));
+        (self.kind, self.time) = (kinds.join(", "), event_text(unit, "time.source"));
+    }
+}
+
+fn event_text(unit: &Unit, key: &str) -> Option<String> {
+    let field = unit.attributes.iter().find(|field| field.path.len() == 3 && keys(field).next_back() == Some(key))?;
+    text(field).map(String::from)
+}
+
+/// Whether a unit is about somebody other than an attacker.
+pub(crate) fn is_personal(unit: &Unit) -> bool {
+    unit.marking.identifier_role > Some(IdentifierRole::Attacker)
+}
+
+fn is_host(value: &Observable) -> bool {
+    matches!(
+        value,
+        Observable::Address(_) | Observable::Network(_) | Observable::AutonomousSystem(_) | Observable::Domain(_)
+    )
+}
