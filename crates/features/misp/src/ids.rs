@@ -6,6 +6,7 @@ use cresset_gateway::storage::IdRegistry;
 use cresset_hub::access::{Memo, ReadGrant, Reader};
 use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::PathStep;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use serde_json::Value;
@@ -45,6 +46,20 @@ impl NumericIds {
         if !registered.0.load(Ordering::Acquire) {
             registered.0.store(self.register_events([event]), Ordering::Release);
         }
+    }
+
+    /// Registers the elements of a partial view, and those that they refer to: a reference is served with its target's id.
+    pub(crate) fn register_part(&self, part: &VerifiedView) {
+        let mut uuids = vec![part.share().uuid];
+        for unit in part.units().iter() {
+            let targets = unit
+                .attributes
+                .iter()
+                .filter(|field| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "referenced_uuid"));
+            uuids.extend(unit.uuid);
+            uuids.extend(targets.filter_map(|field| ObjectUuid::parse_hyphenated(field.value.trim_matches('"')).ok()));
+        }
+        self.register(&uuids);
     }
 
     /// Registers several events in one write, and returns whether it succeeded.

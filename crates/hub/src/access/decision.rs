@@ -243,7 +243,7 @@ impl ReadGrant {
 
     /// The index of each unit's marking class. `None` if a unit has a class that policy was not asked about.
     pub(super) fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
-        let found = UnitClassification::of(view.units(), schema)?;
+        let found = UnitClassification::of_part(view.units(), schema, &self.profile.summary)?;
         let asked: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
         let Some(numbers) = found.classes.iter().map(|class| asked.get(class).copied()).collect::<Option<Vec<_>>>()
         else {

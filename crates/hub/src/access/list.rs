@@ -39,13 +39,15 @@ impl<'a> Reader<'a> {
         query: &'r Query,
     ) -> impl Iterator<Item = Result<VisibleObject, StoreError>> + use<'r, 'a> {
         let matcher = TermMatcher::new(&query.terms);
+        let any_of = query.terms.concat();
         let list = move |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(None) };
             // The index also matches hidden units and older versions, so confirm the match.
             let has_all =
                 |shown: AuthorisedView| self.values_of(&shown, &matcher, query.terms.len()).len() == query.terms.len();
-            let is_match = query.terms.is_empty() || self.open_granted(&handle, grant.clone())?.is_some_and(has_all);
+            let is_match = query.terms.is_empty()
+                || self.open_granted_matching(&handle, grant.clone(), &any_of)?.is_some_and(has_all);
             Ok(is_match.then_some(VisibleObject { handle, grant }))
         };
         self.scan(query).map(list).filter_map(Result::transpose)
@@ -92,19 +94,24 @@ impl<'a> Reader<'a> {
     }
 
     /// [`Self::find`] for gateways that match on their own rendering: `look` returns a result for each value that an object has. A match
-    /// says something about the content, so it is logged as a read if the object shows TLP:RED.
+    /// says something about the content, so it is logged as a read if the object shows TLP:RED. The view may be [partial](Self::open_matching).
     pub fn find_with<T>(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
         mut look: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
+        let any_of = values.concat();
         self.access.catalog.find(values, limit, CandidateOrder::Uuid, |records, matcher| {
             let covered = records.into_iter().filter(|record| self.covers(record));
             let handles = Vec::from_iter(covered.map(ObjectHandle::from));
             let mut results = Vec::new();
             for (handle, shown) in handles.iter().zip(self.open_small(&handles)?) {
-                let open = || self.visibility(handle)?.grant().map_or(Ok(None), |it| self.open_granted(handle, it));
+                let open = || {
+                    self.visibility(handle)?
+                        .grant()
+                        .map_or(Ok(None), |it| self.open_granted_matching(handle, it, &any_of))
+                };
                 let Some(shown) = (if shown.is_some() { shown } else { open()? }) else { continue };
                 let is_red = shown.grant().strictest_tlp() == Tlp::Red;
                 let matches = look(shown, matcher)?;

@@ -22,6 +22,7 @@ use super::narrowing::VictimIndex;
 use super::output::OutputTarget;
 use super::principal::Principal;
 use super::service::AccessService;
+use crate::catalog::SearchTerm;
 
 /// Every UUID.
 pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=ObjectUuid([u8::MAX; 16]);
@@ -34,6 +35,7 @@ pub struct AuthorisedView {
     handle: ObjectHandle,
     grant: ReadGrant,
     view: VerifiedView,
+    is_partial: bool,
 }
 
 /// Reads for one principal and output, under the policy that was in force when it was made. Every call blocks.
@@ -71,6 +73,11 @@ impl AuthorisedView {
     /// The visible units.
     pub fn view(&self) -> &VerifiedView {
         &self.view
+    }
+
+    /// Whether elements were left out because they do not match: see [`Reader::open_matching`].
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
     /// The visible units, by value.
@@ -211,6 +218,25 @@ impl Reader<'_> {
     pub fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         self.logged(self.open_granted(handle, grant)?)
+    }
+
+    /// Like [`Self::open`], but may leave out the elements that have none of the terms, as
+    /// [`Catalog::open_matching`](crate::catalog::Catalog::open_matching) does. The rest is shown as in the whole view.
+    ///
+    /// A hidden unit can be the reason why an element is included, so serve only what matches in the returned view.
+    pub fn open_matching(
+        &self,
+        handle: &ObjectHandle,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        match self.open_granted_matching(handle, grant, any_of)? {
+            // That a value is absent says something about the units that were left out, too.
+            Some(part) if part.is_partial => {
+                self.record_read_if(part.grant.strictest_tlp() == Tlp::Red, handle).map(|()| Some(part))
+            }
+            whole => self.logged(whole),
+        }
     }
 
     /// Like [`Self::open`], but bypasses the cache. For exports that read every object once.
@@ -378,6 +404,22 @@ impl Reader<'_> {
         Ok(self.access.verified(handle)?.and_then(|whole| self.authorise(handle, grant, whole)))
     }
 
+    /// [`Self::open_matching`] without logging the read.
+    pub(super) fn open_granted_matching(
+        &self,
+        handle: &ObjectHandle,
+        grant: ReadGrant,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        // The asset filter compares each text with the victims of all elements.
+        let Some(record) = handle.record.as_deref().filter(|_| grant.narrowing_digest().is_none()) else {
+            return self.open_granted(handle, grant);
+        };
+        let Some(part) = self.access.catalog.open_matching(record, any_of)? else { return Ok(None) };
+        let is_partial = part.positions.is_some();
+        Ok(self.authorise(handle, grant, part.view).map(|shown| AuthorisedView { is_partial, ..shown }))
+    }
+
     pub(super) fn record_read_if(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
         if is_red { self.record(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
     }
@@ -390,7 +432,12 @@ impl Reader<'_> {
         whole: VerifiedView,
     ) -> Option<AuthorisedView> {
         let schema = self.access.schema_of(&whole);
-        Some(AuthorisedView { handle: handle.clone(), view: without_key(grant.redact(whole, schema)?), grant })
+        Some(AuthorisedView {
+            handle: handle.clone(),
+            view: without_key(grant.redact(whole, schema)?),
+            grant,
+            is_partial: false,
+        })
     }
 
     fn logged(&self, authorised: Option<AuthorisedView>) -> Result<Option<AuthorisedView>, StoreError> {

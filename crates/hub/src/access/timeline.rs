@@ -40,6 +40,7 @@ impl Reader<'_> {
     ) -> Result<(), StoreError> {
         let TimelineQuery { query, formats, tlps, .. } = timeline;
         let matcher = TermMatcher::new(&query.terms);
+        let any_of = query.terms.concat();
         let count = query.terms.len();
         let has_format = |record: &ObjectRecord| formats.is_empty() || formats.contains(&record.format);
         let is_wanted = |grant: &ReadGrant| {
@@ -67,7 +68,11 @@ impl Reader<'_> {
                 let Some(grant) = grant.filter(is_wanted) else { continue };
                 if count > 0 {
                     if shown.is_none() {
-                        shown = self.open_granted(&handle, grant.clone())?;
+                        shown = if timeline.needs_whole_views {
+                            self.open_granted(&handle, grant.clone())?
+                        } else {
+                            self.open_granted_matching(&handle, grant.clone(), &any_of)?
+                        };
                     }
                     // The index also matches hidden units and older versions, so confirm the match.
                     if shown.as_ref().is_none_or(|shown| self.values_of(shown, &matcher, count).len() < count) {

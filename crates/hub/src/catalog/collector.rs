@@ -9,6 +9,7 @@ use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::catalog::CatalogEntry;
+use cresset_provenance::chunks::element_path;
 
 use super::terms::{IndexHasher, TAG, TYPE};
 use super::words::WordCollector;
@@ -47,6 +48,10 @@ impl<'a> TermCollector<'a> {
 
     pub(super) fn add(&mut self, unit: &Unit) {
         let Self { hasher, schema, entry, words, .. } = self;
+        entry.begin_unit();
+        if is_listed_heading(*schema, unit) {
+            entry.add_common(hasher.heading());
+        }
         words.add(unit, entry);
         if self.tlps.insert(unit.marking.tlp) {
             entry.add_common(hasher.tlp(unit.marking.tlp));
@@ -70,4 +75,12 @@ impl<'a> TermCollector<'a> {
     pub(super) fn finish(self) -> CatalogEntry {
         self.entry
     }
+}
+
+/// Whether a unit belongs to a list member, and yet has the title, the creator or a tag of the whole object.
+fn is_listed_heading(schema: &dyn Schema, unit: &Unit) -> bool {
+    let roles = FieldRoles::TITLE | FieldRoles::OBJECT_LABEL | FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID;
+    matches!(unit.kind, UnitKind::Tag | UnitKind::Other)
+        && element_path(unit).is_some()
+        && texts(schema, unit, roles).next().is_some()
 }

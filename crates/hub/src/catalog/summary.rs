@@ -47,20 +47,33 @@ pub struct UnitClassification {
 impl UnitClassification {
     /// Classifies every unit. `None` for a view without its top-level unit.
     pub fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
-        Self::visiting(units, schema, |_, _| {})
+        Self::visiting(units, schema, &Victims::of_in(schema, units), |_, _| {})
+    }
+
+    /// Classifies some units of an object as [`Self::of`] does within the whole. The victims that any unit names count for all of them.
+    pub(crate) fn of_part(units: &Units, schema: &dyn Schema, whole: &CatalogSummary) -> Option<Self> {
+        let found = &whole.classes.get(whole.container)?.findings;
+        let mut victims = Victims::of_in(schema, units);
+        victims.countries.append(&mut found.victim_countries.clone());
+        victims.sectors.append(&mut found.victim_sectors.clone());
+        Self::visiting(units, schema, &victims, |_, _| {})
     }
 
     /// Like [`Self::of`], and calls `visit` with each unit and the index of its class.
-    fn visiting(units: &Units, schema: &dyn Schema, mut visit: impl FnMut(&Unit, usize)) -> Option<Self> {
+    fn visiting(
+        units: &Units,
+        schema: &dyn Schema,
+        victims: &Victims,
+        mut visit: impl FnMut(&Unit, usize),
+    ) -> Option<Self> {
         let position = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
         let outer = units.get(position)?.marking.clone();
-        let victims = Victims::of_in(schema, units);
         let mut numbers = HashMap::<MarkingClass, usize>::new();
         let mut classes = Vec::new();
         let mut by_unit = Vec::with_capacity(units.len());
         for unit in units.iter() {
             // A unit is marked at least as strictly as the object's top-level unit, regardless of the parser's output.
-            let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&outer), &victims);
+            let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&outer), victims);
             let number = *numbers.entry(class).or_insert_with_key(|class| {
                 classes.push(class.clone());
                 classes.len() - 1
@@ -130,7 +143,7 @@ impl CatalogSummary {
         let mut more_tags = false;
         let mut title_class = None;
         let UnitClassification { classes, container, .. } =
-            UnitClassification::visiting(units, schema, |unit, class| {
+            UnitClassification::visiting(units, schema, &Victims::of_in(schema, units), |unit, class| {
                 let has = |role| texts(schema, unit, role).next().is_some();
                 match unit.kind {
                     UnitKind::Container | UnitKind::Other if title_class.is_none() => {

@@ -24,6 +24,7 @@ pub(super) const WORD: u8 = 40;
 pub(super) const MANY_WORDS: u8 = 41;
 const TOPIC: u8 = 42;
 const SECTOR: u8 = 43;
+const HEADING: u8 = 44;
 
 /// A search term. Matching is case-insensitive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,11 @@ pub enum SearchTerm {
 }
 
 impl SearchTerm {
+    /// Whether the index knows every unit that has the term. For other terms it knows only that the object has them.
+    pub(super) const fn locates_units(&self) -> bool {
+        matches!(self, Self::Value(_) | Self::Exact(_) | Self::Tag(_) | Self::Element(_) | Self::ElementPrefix(_))
+    }
+
     /// Whether the term needs the word index, which must be backfilled for objects stored by earlier releases.
     pub(super) const fn needs_words(&self) -> bool {
         matches!(self, Self::Words(_) | Self::Topic(_) | Self::Sector(_))
@@ -87,6 +93,11 @@ impl IndexHasher<'_> {
             SearchTerm::ElementPrefix(prefix) => vec![self.element(prefix)],
             SearchTerm::Tlp(tlp) => vec![self.tlp(*tlp)],
         }]
+    }
+
+    /// The term of the units in a list that describe the object as a whole, such as the title of a STIX report.
+    pub(super) fn heading(self) -> Hashed {
+        self.0.term(HEADING, &[])
     }
 
     pub(super) fn topic(self, topic: &Topic) -> Hashed {

@@ -19,12 +19,14 @@ pub struct TimelineQuery {
     pub direction: ScanDirection,
     /// The last object of the previous page.
     pub after: Option<TimePosition>,
+    /// Whether the caller also reads the elements that do not match.
+    pub needs_whole_views: bool,
 }
 
 impl Catalog {
     /// The candidates for a timeline. The caller must confirm terms, formats and labels.
     pub(crate) fn scan_by_time(&self, timeline: &TimelineQuery) -> Result<TimeScan<'_>, StoreError> {
-        let TimelineQuery { query, formats, tlps, direction, after } = timeline;
+        let TimelineQuery { query, formats, tlps, direction, after, .. } = timeline;
         let hasher = self.hasher()?;
         let mut groups = self.groups(query)?;
         let filters = [

@@ -39,22 +39,31 @@ pub struct ReleaseRecord {
 }
 
 impl PublishedVersion {
-    /// Loads the newest version and its release decisions.
-    pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
+    /// The record of the newest version and its [releases](Self::releases), without opening it.
+    pub(crate) fn find_releases(
+        service: &Publisher,
+        uuid: &ObjectUuid,
+    ) -> Result<(ObjectRecord, Vec<ReleaseRecord>), ServiceError> {
         let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
         let mut copies = Vec::from_iter(service.store.catalog.object_records(uuid)?.into_iter().filter(own));
         copies.sort_by_key(|copy| Reverse((copy.object.version, copy.header.is_none(), copy.object.index)));
-        let newest = copies.first().map(|copy| copy.object).ok_or_else(|| {
+        let newest = copies.first().cloned().ok_or_else(|| {
             ServiceError::not_found("an object of this hub with that UUID")
                 .hint("name the document itself if it is not published yet")
         })?;
         let mut releases = Vec::new();
-        for copy in copies.iter().filter(|copy| copy.object.version == newest.version) {
+        for copy in copies.iter().filter(|copy| copy.object.version == newest.object.version) {
             releases.extend(ReleaseRecord::read(service, &copy.object)?);
             releases.extend(ReleaseRecord::of_history(service, copy)?);
         }
         releases.sort_by_key(|release| release.table.is_history());
-        let view = stored_view::open(&service.catalog, &newest)?
+        Ok((newest, releases))
+    }
+
+    /// Loads the newest version and its release decisions.
+    pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
+        let (newest, releases) = Self::find_releases(service, uuid)?;
+        let view = stored_view::open(&service.catalog, &newest.object)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
         let incomplete = || ServiceError::integrity("the stored object is incomplete");
         let is_imported = view.share().origin_proof.is_some();

@@ -14,14 +14,13 @@ use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
-use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::{ReportedSighting, SightingReporter, SightingService, find};
-use crate::catalog::stored_view;
+use crate::catalog::SearchTerm;
 use crate::error::{ErrorKind, ServiceError};
 use crate::log::is_kept;
 use crate::order::PublishParameters;
@@ -87,15 +86,16 @@ pub(super) fn tell(service: &SightingService, circles: &mut RecentAudiences) -> 
     let mut staying = Vec::new();
     let mut told = Ok(());
     for names in due.chunk_by(|one, next| one.event == next.event) {
-        let reach = match names.first().map(|name| SightingRoutes::of(service, &name.event)).transpose() {
+        let all = names.iter().map(|name| find(&service.store, name)).collect::<Result<Vec<_>, _>>()?;
+        let sighted = Vec::from_iter(all.iter().flatten().map(|one| SearchTerm::Element(one.sighting.attribute)));
+        let reach = match names.first().map(|name| SightingRoutes::of(service, &name.event, &sighted)).transpose() {
             Ok(reach) => reach.unwrap_or_default(),
             Err(error) => {
                 told = Err(error);
                 continue;
             }
         };
-        for name in names {
-            let reported = find(&service.store, name)?;
+        for (name, reported) in names.iter().zip(all) {
             match reported.and_then(|reported| reach.letter(service, reported)) {
                 Some((audience, sighting)) => letters.entry(audience).or_default().push((*name, sighting)),
                 None => staying.push(*name),
@@ -142,21 +142,23 @@ fn send(
     Ok(service.store.sightings.settle_sightings(&names)?)
 }
 
-/// For each attribute of an event: its effective marking, and the hubs that may be told of sightings.
+/// For the sighted attributes of an event: its effective marking, and the hubs that may be told of sightings.
 #[derive(Default)]
 struct SightingRoutes {
     is_own: bool,
-    attributes: HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)>,
+    attributes: AttributeRoutes,
 }
+
+type AttributeRoutes = HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)>;
 
 impl SightingRoutes {
     /// Finds the hubs that may be told of an event's sightings; none if the event is missing or damaged.
-    fn of(service: &SightingService, event: &ObjectUuid) -> Result<Self, ServiceError> {
+    fn of(service: &SightingService, event: &ObjectUuid, sighted: &[SearchTerm]) -> Result<Self, ServiceError> {
         let newest =
             service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let reach = match newest {
-            Some(record) if record.origin == service.me => Self::of_own(service, event),
-            Some(record) => Self::of_others(service, &record),
+            Some(record) if record.origin == service.me => Self::of_own(service, event, sighted),
+            Some(record) => Self::of_others(service, &record, sighted),
             None => Ok(Self::default()),
         };
         match reach {
@@ -169,22 +171,32 @@ impl SightingRoutes {
     }
 
     /// For this hub's own event, sightings go to every hub that received the attribute.
-    fn of_own(service: &SightingService, event: &ObjectUuid) -> Result<Self, ServiceError> {
-        let published = PublishedVersion::find(&service.publisher, event)?;
-        let mut given: Vec<(HubId, BTreeSet<u32>)> = Vec::new();
-        for release in &published.releases {
-            let recipients = release.table.recipients.iter().enumerate();
-            given.extend(recipients.map(|(at, recipient)| (recipient.hub, release.given(at))));
+    fn of_own(service: &SightingService, event: &ObjectUuid, sighted: &[SearchTerm]) -> Result<Self, ServiceError> {
+        let (record, releases) = PublishedVersion::find_releases(&service.publisher, event)?;
+        let mut tables = Vec::new();
+        for table in releases.iter().map(|release| &release.table) {
+            let given =
+                table.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, table.released_classes(at)));
+            tables.push((Vec::from_iter(table.unit_classes()), Vec::from_iter(given)));
         }
-        let with = |unit: u32| given.iter().filter(|(_, units)| units.contains(&unit)).map(|(hub, _)| *hub).collect();
-        Ok(Self { is_own: true, attributes: attributes(&published.units, with) })
+        let recipients = |unit: usize| {
+            let mut hubs = BTreeSet::new();
+            for (classes, given) in &tables {
+                let Some(class) = classes.get(unit) else { continue };
+                hubs.extend(given.iter().filter(|(_, released)| released.contains(class)).map(|(hub, _)| *hub));
+            }
+            hubs
+        };
+        Ok(Self { is_own: true, attributes: attributes(service, &record, sighted, recipients)? })
     }
 
     /// For another hub's event, sightings go only to the owner: this hub does not know who else has the attribute.
-    fn of_others(service: &SightingService, record: &ObjectRecord) -> Result<Self, ServiceError> {
-        let view =
-            stored_view::open(&service.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the event"))?;
-        Ok(Self { is_own: false, attributes: attributes(view.units(), |_| [record.origin].into()) })
+    fn of_others(
+        service: &SightingService,
+        record: &ObjectRecord,
+        sighted: &[SearchTerm],
+    ) -> Result<Self, ServiceError> {
+        Ok(Self { is_own: false, attributes: attributes(service, record, sighted, |_| [record.origin].into())? })
     }
 
     /// The audience and content of a forwarded sighting; `None` if it stays here.
@@ -212,8 +224,22 @@ impl SightingRoutes {
     }
 }
 
-fn attributes(units: &Units, hubs: impl Fn(u32) -> BTreeSet<HubId>) -> HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)> {
-    let Some(container) = units.iter().find(|unit| unit.kind == UnitKind::Container) else { return HashMap::new() };
-    let attributes = (0u32..).zip(units.iter()).filter(|(_, unit)| unit.kind == UnitKind::Attribute);
-    attributes.filter_map(|(at, unit)| Some((unit.uuid?, (unit.marking.merge(&container.marking), hubs(at))))).collect()
+/// `hubs` gets the position of a unit in a decision table, where the container comes first.
+fn attributes(
+    service: &SightingService,
+    record: &ObjectRecord,
+    sighted: &[SearchTerm],
+    hubs: impl Fn(usize) -> BTreeSet<HubId>,
+) -> Result<AttributeRoutes, ServiceError> {
+    let part = service.catalog.open_matching(record, sighted)?.ok_or_else(|| ServiceError::not_found("the event"))?;
+    let units = part.view.units().iter().enumerate();
+    let mut routes = HashMap::new();
+    let Some((container_index, container)) = units.clone().find(|(_, unit)| unit.kind == UnitKind::Container) else {
+        return Ok(routes);
+    };
+    for (index, unit) in units.filter(|(_, unit)| unit.kind == UnitKind::Attribute) {
+        let planned = part.position(index) + usize::from(index < container_index);
+        routes.extend(unit.uuid.map(|uuid| (uuid, (unit.marking.merge(&container.marking), hubs(planned)))));
+    }
+    Ok(routes)
 }

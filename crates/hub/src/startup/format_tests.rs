@@ -5,6 +5,7 @@ mod bulletin;
 mod canaries;
 mod documents;
 mod matchable;
+mod partial;
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ struct ListedFields {
     valid_until: Option<u64>,
 }
 
-/// The matching attributes of a [plain](SearchCriteria::is_plain) search in a MISP event, in the order in which they are served, without
+/// The matching attributes of a [plain](SearchCriteria::is_plain_for) search in a MISP event, in the order in which they are served, without
 /// comments and markings. `None` if serving would rewrite one of them, so that the caller has to render the event.
 pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<Vec<Indicator>> {
     let mut objects = HashMap::<PathStep, (usize, ListedFields)>::new();

@@ -13,11 +13,10 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, Params, read_json};
-use cresset_hub::catalog::{CandidateOrder, Catalog, SearchTerm, TermMatcher, ValueMatches, title};
+use cresset_hub::catalog::{CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, title};
 use cresset_hub::error::ServiceError;
 use cresset_interop::observable::{SearchValue, mentioned_in, of_typed_value, values_in};
 use cresset_protocol::object::schema::Schema;
-use cresset_protocol::object::units::Units;
 
 use self::types::{
     FoundObject, FoundUnit, SearchQuery, SearchResponse, VALUES_MAX, ValueSearchRequest, ValueSearchResult,
@@ -77,15 +76,22 @@ impl ValueSearchService {
         let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
         let sought: Vec<SearchValue> = order.values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
+        let any_of = terms.concat();
         let found = self.catalog.find(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
             let mut results = Vec::new();
             for record in records {
                 // An unreadable object must not fail the whole search.
-                let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
+                let Some(part) = self.catalog.open_matching(&record, &any_of)? else { continue };
                 let schema = self.catalog.formats.schema(&record.format);
-                let title = title(schema, view.units());
-                let units = found_units(schema, view.units(), matcher);
-                let exercise = view.units().markings().any(|marking| marking.exercise);
+                let title = title(schema, part.view.units());
+                let units = found_units(schema, &part, matcher);
+                let exercise = match part.positions {
+                    Some(_) => self
+                        .catalog
+                        .summary(&record)?
+                        .is_some_and(|whole| whole.classes.iter().any(|class| class.exercise)),
+                    None => part.view.units().markings().any(|marking| marking.exercise),
+                };
                 results.extend(
                     units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), exercise, units))),
                 );
@@ -119,9 +125,9 @@ fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
 }
 
 /// For each searched value, the first units of an object that contain it.
-fn found_units(schema: &dyn Schema, units: &Units, matcher: &TermMatcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
+fn found_units(schema: &dyn Schema, part: &PartialView, matcher: &TermMatcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
     let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
-    for (position, unit) in units.iter().enumerate() {
+    for (index, unit) in part.view.units().iter().enumerate() {
         let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
         let mut values: Vec<_> = stated.collect();
         let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, &unit));
@@ -131,7 +137,7 @@ fn found_units(schema: &dyn Schema, units: &Units, matcher: &TermMatcher<'_>) ->
             for number in matcher.of_observables(observables) {
                 let units = found.entry(number).or_default();
                 if units.len() < UNITS_MAX {
-                    units.push(FoundUnit { unit: label(position, &unit), value: value.clone() });
+                    units.push(FoundUnit { unit: label(part.position(index), &unit), value: value.clone() });
                 }
             }
         }

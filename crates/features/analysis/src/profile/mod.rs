@@ -48,7 +48,7 @@ pub fn profile(
     // Exclude TLP:RED: it is opened only on request, and must not leak through the profile of a more widely shared value.
     let reader = &reader.of_all_formats().without_red().unmarked();
     let query = Query { terms: vec![subject.terms()], ..Query::default() };
-    let timeline = TimelineQuery { query, ..TimelineQuery::default() };
+    let timeline = TimelineQuery { query, needs_whole_views: true, ..TimelineQuery::default() };
     let matcher = TermMatcher::new(&timeline.query.terms);
     let mut evidence = ProfileEvidence::default();
     let mut seen_with = Cooccurrences::default();

@@ -96,7 +96,8 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
             || !criteria.required_words().is_empty();
     let lane = if is_lookup { ReadLane::Lookup } else { ReadLane::Bulk };
     let response = stream(api, caller, form.output().in_lane(lane), move |reader, out| {
-        let reader = &reader.with_other_formats();
+        let reader = reader.with_other_formats();
+        let reader = &if form.has_single_elements() { reader.for_attributes(&criteria)? } else { reader };
         let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();
         let screen = DetectionResultFilter::new(reader, &criteria, &form)?;
@@ -130,6 +131,9 @@ struct RestSearch<'r, 'a> {
 impl RestSearch<'_, '_> {
     fn run(&self) -> Result<RestSearchPage> {
         let Self { reader, criteria, form, .. } = *self;
+        if form.format == ReturnFormat::Text && criteria.is_plain() && !form.without_listed {
+            return self.list_values();
+        }
         let mut page = RestSearchPage::new(criteria, form.format);
         let mut visit = |event: Option<EventView>| -> Result<ControlFlow<()>, ContributionError> {
             let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
@@ -176,6 +180,31 @@ impl RestSearch<'_, '_> {
         }
         page.finish_sorting();
         Ok(page)
+    }
+
+    /// Runs a plain search for a list of values, which renders only the events that need it.
+    fn list_values(&self) -> Result<RestSearchPage> {
+        let Self { reader, criteria, form, .. } = *self;
+        let mut page = RestSearchPage::new(criteria, form.format);
+        for handle in reader.scan(self.query) {
+            let handle = &handle?;
+            let is_selected = criteria.accept_published(handle.object.version, handle.stored)
+                && (!criteria.asks_for_event_fields()
+                    || reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line)));
+            if !is_selected {
+                continue;
+            }
+            let has_room = if let Some(mut found) = reader.plain_matches(handle, criteria)? {
+                self.screen.map_or(Ok(()), |screen| screen.retain(handle, &mut found))?;
+                page.add(matches::lines(found))
+            } else {
+                reader.content(handle)?.map_or(Ok(true), |event| self.look_into(&event, &mut page))?
+            };
+            if !has_room {
+                break;
+            }
+        }
+        if page.is_too_long() { Err(ApiError::too_long()) } else { Ok(page) }
     }
 
     /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.

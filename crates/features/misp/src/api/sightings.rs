@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
+use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{
     EventName, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid, pushed_sightings,
 };
@@ -224,7 +225,8 @@ async fn find(
         };
         let mut found = Vec::new();
         let mut bytes = 0;
-        let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
+        let open =
+            |reader: &EventReader<'_>, name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: EventView, attribute: Option<ObjectUuid>| {
             let seen = if is_pull { reader.sightings(event.uuid())? } else { reader.current_sightings(&event)? };
             let seen = seen.into_iter().filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
@@ -242,19 +244,20 @@ async fn find(
         match (context, &criteria.subjects) {
             (SightingScope::Event, Some(events)) => {
                 for name in events {
-                    open(*name)?.map_or(Ok(()), |event| add(event, None))?;
+                    open(reader, *name)?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
             (SightingScope::Attribute, Some(attributes)) => {
                 for name in attributes {
                     let Some(found_at) = reader.attribute(*name)? else { continue };
-                    let event = open(EventName::Uuid(found_at.event))?;
+                    let reader = reader.matching(vec![SearchTerm::Element(found_at.attribute)]);
+                    let event = open(&reader, EventName::Uuid(found_at.event))?;
                     event.map_or(Ok(()), |event| add(event, Some(found_at.attribute)))?;
                 }
             }
             _ => {
                 for event in reader.sighted_events()? {
-                    open(EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
+                    open(reader, EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
         }

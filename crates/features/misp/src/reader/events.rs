@@ -6,7 +6,7 @@ use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
-use cresset_hub::access::{AccessAction, AccessService, OutputTarget, Reader};
+use cresset_hub::access::{AccessAction, AccessService, OutputTarget, Reader, SearchTerm};
 use cresset_hub::benign::BenignValueService;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::sightings::SightingService;
@@ -61,6 +61,8 @@ pub struct EventReader<'a> {
     pub(super) is_brief: bool,
     /// Whether to add `RelatedEvent` when a published event is opened.
     pub(super) adds_related: bool,
+    /// If set, an opened event may lack the elements that have none of these terms.
+    pub(super) sought: Option<Arc<[SearchTerm]>>,
 }
 
 impl MispEventService {
@@ -125,6 +127,7 @@ impl MispEventService {
             server_formats: None,
             is_brief: false,
             adds_related: false,
+            sought: None,
         }
     }
 
@@ -183,9 +186,14 @@ impl<'a> EventReader<'a> {
         Self { of_annotations: is_annotation_event(event), ..self.clone() }
     }
 
-    /// A reader for responses without attributes or objects. Defers registering their numeric ids in large events.
+    /// A reader for responses without attributes or objects. It does not register their numeric ids.
     pub(crate) fn brief(&self) -> Self {
         Self { is_brief: true, ..self.clone() }
+    }
+
+    /// A reader for results that are single elements; see [`Reader::open_matching`]. Its events have a wrong `attribute_count`.
+    pub(crate) fn matching(&self, any_of: Vec<SearchTerm>) -> Self {
+        Self { sought: Some(any_of.into()), ..self.clone() }
     }
 
     pub(crate) fn contributions(&self) -> &'a Contributions {

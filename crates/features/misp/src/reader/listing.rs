@@ -202,7 +202,9 @@ impl<'a> EventReader<'a> {
         };
         let is_it = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
         let mut found = None;
-        self.each_listed(listing, &self.query(&selection)?, &mut |listed| {
+        let query = self.query(&selection)?;
+        let reader = if selection.is_everything() { self.clone() } else { self.matching(query.terms.concat()) };
+        reader.each_listed(listing, &query, &mut |listed| {
             let is_selected = listed.published().is_some() && !selection.is_everything();
             if is_selected
                 || kind == ElementKind::Attribute

@@ -3,9 +3,11 @@
 use cresset_hub::access::{
     AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, SearchTerm, TermMatcher, ValueMatches, Visibility,
 };
+use cresset_interop::indicator::{Indicator, plain_matches};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
-    EventName, EventPortions, IndexEntry, PackedEntry, ServerContext, annotation_events, first_uuid, portable_uuid,
+    EventName, EventPortions, IndexEntry, PackedEntry, SearchCriteria, ServerContext, annotation_events, first_uuid,
+    portable_uuid,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
@@ -16,9 +18,6 @@ use super::converted::is_converted;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView, MispEventService};
 use crate::organisations::{host, member};
-
-/// For events with at least this many parts, a metadata-only response registers only the numeric ids that it may show.
-const LAZY_IDS_UNITS_MIN: usize = 10_000;
 
 /// The index entry of a draft or converted object. It has no local tags, because organisations share the cache.
 pub(super) struct CachedIndexEntry(pub(super) PackedEntry);
@@ -71,13 +70,35 @@ impl<'a> EventReader<'a> {
         if !self.is_event(handle)? {
             return Ok(None);
         }
-        let Some(authorised) = self.objects.open(handle)? else { return Ok(None) };
+        let Some(authorised) = self.open(handle)? else { return Ok(None) };
         let related = self.adds_related.then(|| self.related_to(&authorised)).transpose()?;
         let mut event = self.render(authorised);
         if let (Some(EventView::Small(event)), Some(mut related)) = (&mut event, related) {
             related.add_to(event);
         }
         Ok(event.map(|event| event.with_local_tags(self.local_tags_of(&handle.object.uuid))))
+    }
+
+    fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        match &self.sought {
+            // A conversion draws on the whole object, and the event's own UUID selects all its attributes.
+            Some(terms) if !is_converted(handle) && !terms.contains(&SearchTerm::Element(handle.object.uuid)) => {
+                self.objects.open_matching(handle, terms)
+            }
+            _ => self.objects.open(handle),
+        }
+    }
+
+    /// The visible attributes that match a [plain](SearchCriteria::is_plain) search. `None` if that takes the event's [content](Self::content).
+    pub(crate) fn plain_matches(
+        &self,
+        handle: &ObjectHandle,
+        criteria: &SearchCriteria,
+    ) -> Result<Option<Vec<Indicator>>, StoreError> {
+        if is_converted(handle) || !criteria.is_plain_for(&handle.object.uuid) {
+            return Ok(None);
+        }
+        Ok(self.objects.open(handle)?.map_or(Some(Vec::new()), |shown| plain_matches(criteria, shown.view())))
     }
 
     pub(crate) fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
@@ -94,7 +115,11 @@ impl<'a> EventReader<'a> {
         self.objects.find_with(values, limit, |shown, matcher| {
             let handle = shown.handle().clone();
             let is_served = self.covers(&handle.object.uuid) && self.is_event(&handle)?;
-            let event = if is_served { self.render(shown) } else { None };
+            let event = match is_served {
+                true if shown.is_partial() && is_converted(&handle) => self.content(&handle)?,
+                true => self.render(shown),
+                false => None,
+            };
             Ok(event.map(|event| look(&handle, &event, matcher)).unwrap_or_default())
         })
     }
@@ -144,10 +169,12 @@ impl<'a> EventReader<'a> {
 
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
         let units = authorised.view().units();
-        if self.is_brief && units.len() >= LAZY_IDS_UNITS_MIN {
+        if self.is_brief {
             let own =
                 [UnitKind::Container, UnitKind::Tag, UnitKind::Other].into_iter().flat_map(|kind| units.of_kind(kind));
             self.events.ids.register(&Vec::from_iter(own.filter_map(|unit| unit.uuid)));
+        } else if authorised.is_partial() {
+            self.events.ids.register_part(authorised.view());
         } else if !is_converted(authorised.handle()) {
             self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
         }

@@ -45,6 +45,14 @@ impl EventReader<'_> {
         Ok(query)
     }
 
+    /// A reader that needs to open only the elements with the values or UUIDs that a search names.
+    pub(crate) fn for_attributes(&self, criteria: &SearchCriteria) -> Result<Self, StoreError> {
+        let Some(features) = criteria.attribute_features() else { return Ok(self.clone()) };
+        let mut terms = Vec::new();
+        features.iter().try_for_each(|feature| self.add_terms(feature, &mut terms))?;
+        Ok(self.matching(terms))
+    }
+
     fn add_terms(&self, feature: &IndexFeature, terms: &mut Vec<SearchTerm>) -> Result<(), StoreError> {
         match feature {
             IndexFeature::Value(text) => terms.push(SearchTerm::Exact(text.clone())),

@@ -125,7 +125,8 @@ impl EventReader<'_> {
         let spelled = values.iter().flat_map(|value| spellings("", value));
         let mut found: HashMap<String, BTreeSet<AttributeRef>> =
             spelled.map(|value| (value.to_lowercase(), BTreeSet::new())).collect();
-        let terms = vec![found.keys().cloned().map(SearchTerm::Exact).collect()];
+        let terms = vec![Vec::from_iter(found.keys().cloned().map(SearchTerm::Exact))];
+        let reader = self.matching(terms.concat());
         let mut add = |event: Option<EventView>| {
             for portion in event.iter().flat_map(EventView::readable) {
                 for (_, fields) in portion.attributes() {
@@ -138,12 +139,12 @@ impl EventReader<'_> {
                 }
             }
         };
-        self.each_draft(&ALL_OBJECTS, &mut |draft| {
+        reader.each_draft(&ALL_OBJECTS, &mut |draft| {
             add(draft.open()?);
             Ok(ControlFlow::Continue(()))
         })?;
         for handle in self.scan(&Query { terms, ..Query::default() }) {
-            add(self.content(&handle?)?);
+            add(reader.content(&handle?)?);
         }
         let all: BTreeSet<AttributeRef> = found.into_values().flatten().collect();
         // A cancelled search is incomplete, and must not be acted on.

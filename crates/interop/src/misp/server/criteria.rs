@@ -7,6 +7,7 @@ mod selection;
 mod sightings;
 mod words;
 
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use super::fields::uuid_of;
@@ -189,12 +190,17 @@ impl SearchCriteria {
         self.attribute.accept(event.fields(), object, attribute) && self.has_no_excluded_tag(attribute)
     }
 
-    /// Whether attributes are selected by nothing but `type`, `to_ids` and `deleted`, and are not sorted.
+    /// Whether attributes are selected by nothing but `uuid`, `type`, `to_ids` and `deleted`, and are not sorted.
     pub fn is_plain(&self) -> bool {
         self.attribute.is_plain() && self.event.excluded_tags.is_none() && !self.metadata && self.order.is_none()
     }
 
-    /// Whether an attribute matches a [plain](Self::is_plain) search.
+    /// Whether the search is [plain](Self::is_plain), and `uuid` does not single out attributes of this event.
+    pub fn is_plain_for(&self, event: &ObjectUuid) -> bool {
+        self.is_plain() && self.attribute.selects_all_of(&event.hyphenated())
+    }
+
+    /// Whether an attribute matches a [plain](Self::is_plain_for) search.
     pub(crate) fn accept_plain(&self, type_name: &str, to_ids: bool, is_deleted: bool) -> bool {
         let filter = &self.attribute;
         filter.deleted.accepts(is_deleted)

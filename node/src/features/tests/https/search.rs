@@ -305,3 +305,46 @@ async fn a_large_event_is_exported_as_one_stix_report() {
     let markings = indicators.iter().flat_map(|object| object["object_marking_refs"].as_array().unwrap());
     assert!(markings.into_iter().all(|marking| ids.contains(marking.as_str().unwrap())));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_part_of_a_large_event_gives_the_results_of_reading_all() {
+    let host = |n: u32| {
+        let attribute = indicator("domain", format!("Host{n}[.]bad-actor.net"));
+        let attribute = with(attribute, "uuid", format!("{n:08x}-0d3c-4a3d-9f5e-1f0a2b3c4d5e").into());
+        match n % 10 {
+            1 => with(attribute, "Tag", tags(&["tlp:red"])),
+            2 => with(attribute, "Tag", tags(&["tlp:amber", "case:c2"])),
+            3 => with(attribute, "to_ids", false.into()),
+            4 => with(attribute, "deleted", true.into()),
+            5 => with(attribute, "first_seen", "2099-01-01T00:00:00Z".into()),
+            _ => attribute,
+        }
+    };
+    let object = |n: u32| json!({ "name": "domain-ip", "Attribute": [host(n), host(n + 2)] });
+    let objects = json!([object(500), with(object(510), "deleted", true.into())]);
+    let client = Client::of([with(actionable(EVENT, (0..300).map(host).collect()), "Object", objects)]).await;
+    for (n, count) in [(200, 1), (201, 0), (202, 1), (204, 0), (502, 1), (510, 0)] {
+        let search =
+            |value: String| client.json("/attributes/restSearch", json!({ "value": value, "includeContext": 1 }));
+        let part = search(format!("host{n}.bad-actor.net")).await;
+        assert_eq!(values_of(&part["response"]).len(), count, "{n}");
+        for found in part["response"]["Attribute"].as_array().unwrap() {
+            let id = found["id"].as_str().unwrap();
+            let viewed = client.json(&format!("/attributes/view/{id}"), Value::Null).await;
+            assert_eq!(viewed["Attribute"]["uuid"], found["uuid"]);
+        }
+        // A wildcard cannot use the index.
+        assert_eq!(part, search(format!("host{n}.bad-actor.n%")).await);
+    }
+    assert_eq!(client.values(json!({ "uuid": EVENT })).await.len(), 242);
+
+    // A filter by category makes the search render the event.
+    let plain = json!({ "returnFormat": "text", "eventid": EVENT });
+    let rendered =
+        client.text("/attributes/restSearch", with(plain.clone(), "category", "Network activity".into())).await;
+    assert_eq!(rendered.lines().count(), 182);
+    assert_eq!(client.text("/attributes/restSearch", plain).await, rendered);
+    let by_uuid = |uuid: &str| client.text("/attributes/restSearch", json!({ "returnFormat": "text", "uuid": uuid }));
+    assert_eq!(by_uuid(EVENT).await, rendered);
+    assert_eq!(by_uuid(host(7)["uuid"].as_str().unwrap()).await, "host7.bad-actor.net\n");
+}

@@ -40,7 +40,7 @@ pub(super) struct ResultDetailOptions {
     with_context: bool,
     with_event_tags: bool,
     with_event_uuid: bool,
-    with_galaxies: bool,
+    pub(super) with_galaxies: bool,
     with_proposals: bool,
     with_warnings: bool,
     without_attachments: bool,

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
+use cresset_hub::access::ObjectHandle;
 use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor};
 use cresset_interop::indicator::Indicator;
 use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent};
@@ -49,6 +50,13 @@ impl<'a> DetectionResultFilter<'a> {
             self.change(&decisions, portion.to_mut());
         }
         Ok(portion)
+    }
+
+    /// Like `apply`, for attributes that were read without rendering their event.
+    pub(super) fn retain(&self, handle: &ObjectHandle, found: &mut Vec<Indicator>) -> Result<(), StoreError> {
+        let mut decisions = self.detector.decide_each(Some(handle), found)?.into_iter();
+        found.retain(|_| decisions.next().is_some_and(|decision| !self.leaves_out(&decision)));
+        Ok(())
     }
 
     fn change(&self, decisions: &HashMap<String, DetectionDecision>, portion: &mut ServedEvent) {

@@ -115,6 +115,11 @@ impl SearchOutputOptions {
         }
     }
 
+    /// Whether a result shows nothing of its event's other elements, such as its galaxies.
+    pub(super) fn has_single_elements(&self) -> bool {
+        self.scope != RestSearchScope::Events && self.format != ReturnFormat::Stix && !self.detail.with_galaxies
+    }
+
     pub(super) fn beginning(&self) -> String {
         match (self.format, self.scope) {
             (ReturnFormat::Json, RestSearchScope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),

@@ -1,5 +1,6 @@
 //! Finds and renders the matching attributes or objects in one portion (a subset of the elements) of an event.
 
+use cresset_interop::indicator::Indicator;
 use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent, SortKey, suricata_rules};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::observable::plain_value;
@@ -58,10 +59,18 @@ pub(super) fn find<'e>(
             Some(form.detail.attribute(fields, object, attribute, lists).to_string())
         }),
         ReturnFormat::Csv => each(found, move |(object, attribute)| Some(form.table.row(fields, object, attribute))),
-        ReturnFormat::Text => each(found, |(_, attribute)| value_line(attribute)),
+        ReturnFormat::Text => each(found, |(_, attribute)| {
+            value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
+        }),
         ReturnFormat::Suricata => each(found, move |(_, attribute)| suricata_rules(fields, attribute)),
     };
     PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
+}
+
+/// The lines of a block list.
+pub(super) fn lines(found: Vec<Indicator>) -> PortionMatches<'static> {
+    let line = |indicator: Indicator| (SortKey::default(), value_line(&indicator.type_name, &indicator.value));
+    PortionMatches { results: Box::new(found.into_iter().map(line)), shared: Vec::new() }
 }
 
 /// The rendered results, and the STIX objects that they share.
@@ -91,7 +100,7 @@ fn narrowed(object: &Fields, criteria: &SearchCriteria) -> Fields {
 }
 
 /// A line of a block list. A value with a line break would become two, so it is skipped.
-fn value_line(attribute: &Fields) -> Option<String> {
-    let value = plain_value(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)?;
+fn value_line(type_name: &str, value: &str) -> Option<String> {
+    let value = plain_value(type_name, value)?;
     (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
 }

@@ -94,9 +94,16 @@ impl AttributeCriteria {
             || self.deleted == FlagFilter::On
     }
 
+    /// Whether `uuid` is absent, or selects every attribute of this event.
+    pub(super) fn selects_all_of(&self, event: &str) -> bool {
+        self.uuid.clone().map(FilterTerms::split).is_none_or(|(included, excluded)| {
+            self.scope != RestSearchScope::Objects && excluded.is_none() && included.accept([event].into_iter())
+        })
+    }
+
     pub(super) fn is_plain(&self) -> bool {
         let [first, second] = &self.parts;
-        let of_attribute = [&self.uuid, &self.value, first, second, &self.category, &self.relation, &self.comment];
+        let of_attribute = [&self.value, first, second, &self.category, &self.relation, &self.comment];
         let of_object = [&self.object_name, &self.template, &self.template_version];
         let texts = [&self.tags, &self.blocked_tags, &self.anywhere];
         let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];

@@ -1,0 +1,81 @@
+//! Opens only those elements of a large object that have a search term.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+
+use cresset_protocol::object::cti::{PathStep, UnitKind};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+use cresset_provenance::chunks::element_path;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::{Catalog, SearchTerm};
+
+/// Some or all units of a stored version, without any policy applied.
+pub struct PartialView {
+    /// The units, in the order of the whole view.
+    pub view: VerifiedView,
+    /// The position of each unit in the whole view; `None` if this is the whole view.
+    pub positions: Option<Vec<usize>>,
+}
+
+impl PartialView {
+    /// The position in the whole view of the unit at `index`.
+    pub fn position(&self, index: usize) -> usize {
+        self.positions.as_ref().and_then(|positions| positions.get(index)).copied().unwrap_or(index)
+    }
+}
+
+impl Catalog {
+    /// Opens at least the object's own fields, title, creator and tags, and every element that has one of the terms. An element is a
+    /// member of a top-level list with everything in it, such as a MISP object with its attributes and their tags.
+    ///
+    /// The view is whole if the version is small or from an earlier release, if much of it matches, or if a term is not a value,
+    /// tag or UUID. `None` as for [`Catalog::open_if_readable`].
+    pub fn open_matching(
+        &self,
+        record: &ObjectRecord,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<PartialView>, StoreError> {
+        match self.open_elements(record, any_of) {
+            Ok(None) => Ok(self.open_if_readable(&record.object)?.map(|view| PartialView { view, positions: None })),
+            Err(error) if error.is_of_one_payload() => Ok(None),
+            result => result,
+        }
+    }
+
+    /// `None` if the whole version has to be opened.
+    fn open_elements(&self, record: &ObjectRecord, any_of: &[SearchTerm]) -> Result<Option<PartialView>, StoreError> {
+        // Hashing the terms of a bulk look-up must not cost more than opening the object.
+        if any_of.len() as u64 >= record.units || !any_of.iter().all(SearchTerm::locates_units) {
+            return Ok(None);
+        }
+        let hasher = self.hasher()?;
+        let mut terms = hasher.groups(any_of).concat();
+        terms.push(hasher.heading());
+        let Some(matches) = self.store.catalog.units_with(record, &terms)? else { return Ok(None) };
+        let Some(stored) = self.store.objects.chunked(&record.object)? else { return Ok(None) };
+        let layout = stored.layout();
+        let chunks = Vec::from_iter(matches.iter().filter_map(|position| layout.chunk_of(*position)));
+        let (view, positions) = stored.open_chunks(&chunks)?;
+        self.objects_opened.fetch_add(1, Ordering::Relaxed);
+        Ok(Some(keep_matches(view, positions, &matches)))
+    }
+}
+
+/// Drops the elements that merely share a chunk with a match.
+fn keep_matches(view: VerifiedView, positions: Vec<usize>, matches: &[usize]) -> PartialView {
+    let mut wanted = HashSet::<Vec<PathStep>>::new();
+    for (unit, position) in view.units().iter().zip(&positions) {
+        if unit.kind == UnitKind::Container || matches.binary_search(position).is_ok() {
+            wanted.extend(element_path(&unit).map(<[PathStep]>::to_vec));
+        }
+    }
+    let is_kept =
+        Vec::from_iter(view.units().iter().map(|unit| element_path(&unit).is_none_or(|path| wanted.contains(path))));
+    let positions = positions.into_iter().zip(&is_kept).filter_map(|(position, is_kept)| is_kept.then_some(position));
+    PartialView {
+        positions: Some(positions.collect()),
+        view: view.only(|index, _, _| is_kept.get(index) == Some(&true)),
+    }
+}
