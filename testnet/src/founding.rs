@@ -218,6 +218,11 @@ impl TestPkiAdmin<'_> {
 
         let mut command = self.programs.command("cresset-pki");
         command.args(["ceremony", "found", "--name", NAME, "--quorum", &self.quorum().to_string()]);
+        // Earlier releases lack the option, and start at version 1.
+        let help = run(self.programs.command("cresset-pki").args(["ceremony", "found", "--help"]), &[0])?;
+        if String::from_utf8_lossy(&help.stdout).contains("--wire-version") {
+            command.arg("--wire-version=3");
+        }
         command.arg("--root").arg(keyholder(&self.topology.root_authority));
         command.arg("--issuing").arg(keyholder(&self.topology.issuing_authority));
         for officer in &self.topology.officers {

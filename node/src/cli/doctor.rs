@@ -50,6 +50,7 @@ pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     let peers = running.then(|| client.get::<PeersResponse>("/v1/peers").ok()).flatten().map(|answer| answer.peers);
     checks.extend(peers.as_deref().map(connections).unwrap_or_default());
     checks.extend(daemon.iter().flat_map(|status| &status.queued).filter_map(deliveries));
+    checks.extend(daemon.iter().filter_map(environment::wire_version));
     checks.push(environment::clock(&home, &peers.unwrap_or_default()));
     checks.push(environment::disk(&config));
     checks.extend((config.hub.storage.backend == BackendKind::Embedded).then(|| environment::fence(&config)));

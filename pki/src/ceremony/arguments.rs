@@ -29,9 +29,9 @@ pub(crate) enum CeremonyCommand {
 #[command(group(ArgGroup::new("terms").required(true).args(["plan", "name"])))]
 pub(crate) struct FoundArguments {
     /// Plan file with name, officers, quorum, days and wire version.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["quorum", "days"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["quorum", "days", "wire_version"])]
     pub(super) plan: Option<PathBuf>,
-    /// Name of the consortium, if there is no plan file. It then starts at the newest wire version.
+    /// Name of the consortium, if there is no plan file.
     #[arg(long)]
     pub(super) name: Option<String>,
     /// Configuration of the root's key store.
@@ -49,6 +49,9 @@ pub(crate) struct FoundArguments {
     /// Days for which roster version 0 is valid.
     #[arg(long, default_value_t = 365)]
     pub(super) days: u64,
+    /// Wire version that every hub must support; use 3 if all run release 0.4.0 or later [default: 1].
+    #[arg(long, value_name = "N")]
+    pub(super) wire_version: Option<u16>,
     /// Address at which hubs will renew their certificates, or `manual`.
     #[arg(long, value_name = "HOST:PORT|manual")]
     pub(super) desk: Option<CertificateRenewal>,

@@ -17,7 +17,6 @@ mod words;
 
 use std::path::Path;
 
-use cresset_protocol::membership::roster::WIRE_VERSIONS;
 use cresset_protocol::membership::spoken::spoken_groups;
 use serde_json::json;
 
@@ -87,7 +86,7 @@ fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ceremony
                 quorum: arguments.quorum,
                 days: arguments.days,
                 desk: None,
-                wire_version: Some(WIRE_VERSIONS.max),
+                wire_version: arguments.wire_version,
             };
             CeremonyPlan::new(&terms)?
         }

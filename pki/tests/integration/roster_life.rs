@@ -121,11 +121,11 @@ fn officers_resolve_twins_with_the_next_version() {
 }
 
 #[test]
-fn the_wire_version_changes_only_when_officers_set_it() {
+fn the_wire_version_changes_only_when_officers_raise_it() {
     let consortium = Consortium::found();
     let versions = || chain(&consortium).current().body().versions;
     consortium.next("--renew");
-    assert_eq!((versions().min, versions().max), (3, 3));
+    assert_eq!((versions().min, versions().max), (1, 1));
     consortium.on_chain("roster next --wire-version 4 -o too-new.body", 2);
     consortium.next("--wire-version 2");
     consortium.next("--renew");

@@ -64,7 +64,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     network.wait_until_connected()?;
     let office = TestPkiAdmin { programs: &current, topology: &topology };
     if old.is_empty() {
-        // Earlier releases found a consortium at version 1, and the current one at the newest.
+        // Start where a consortium that an earlier release founded would be.
         set_wire_version(&mut network, &office, &consortium, &json!(1))?;
     }
 

@@ -10,7 +10,7 @@ use cresset_api::output::bytes;
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, missing_attachments};
 use cresset_control::status::checks;
-use cresset_control::status::types::{PeerResponse, StatusResponse};
+use cresset_control::status::types::{PeerResponse, StatusResponse, WireVersions};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
@@ -51,6 +51,19 @@ pub(super) fn is_standby(answer: &Result<StatusResponse, ClientError>) -> bool {
 pub(super) fn store(status: &StatusResponse) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
     Some(Finding::fail("store", fault.clone(), "publishes wait or are rejected until this is fixed"))
+}
+
+pub(super) fn wire_version(status: &StatusResponse) -> Option<Finding> {
+    let WireVersions { in_force, supported, not_ready } = &status.wire_version;
+    (in_force < supported && not_ready.is_empty()).then(|| {
+        let finding =
+            format!("the roster says {in_force}, but every hub speaks {supported}, which needs less traffic and disk");
+        Finding::warn(
+            "wire version",
+            finding,
+            "ask the officers to raise it with `cresset-pki roster next --wire-version`",
+        )
+    })
 }
 
 pub(super) fn attachments(status: &StatusResponse) -> Option<Finding> {
