@@ -75,13 +75,14 @@ pub(crate) fn search(
     let contributions = &events.contributions;
     for entry in contributions.queue.list(|_| true)? {
         let ContributionEntry { number, contribution } = &entry;
-        let document = if contribution.bytes > 0 { contributions.queue.document(&entry)? } else { None };
+        let (document, is_complete) =
+            if contribution.bytes > 0 { contributions.readable_document(&entry)? } else { (None, true) };
         let document = document.filter(|document| needle.is_in_document(document));
         if document.is_none() && !needle.is_in(&contribution.title) {
             continue;
         }
         // A draft of a published event is discarded whole, together with the published version.
-        let document = document.filter(|_| contribution.published.is_none());
+        let document = document.filter(|_| is_complete && contribution.published.is_none());
         let rest = document.and_then(|document| rest_of(&contributions.publisher, None, &document, needle));
         let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
         if !visit(item.keeping_rest(rest.is_some()))? {

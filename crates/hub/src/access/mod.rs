@@ -58,6 +58,6 @@ pub use transfer::{
 };
 
 pub use crate::catalog::{
-    Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition, TimelineQuery,
-    ValueMatches,
+    DraftProfile, Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition,
+    TimelineQuery, ValueMatches,
 };

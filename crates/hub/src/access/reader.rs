@@ -22,7 +22,7 @@ use super::narrowing::VictimIndex;
 use super::output::OutputTarget;
 use super::principal::Principal;
 use super::service::AccessService;
-use crate::catalog::SearchTerm;
+use crate::catalog::{CatalogSummary, DraftProfile, SearchTerm};
 
 /// Every UUID.
 pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=ObjectUuid([u8::MAX; 16]);
@@ -253,6 +253,29 @@ impl Reader<'_> {
     /// Whether and how the principal sees a [draft](AccessService::draft), whose whole view the caller supplies.
     pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
         self.decide(handle, self.access.draft_profile(handle, whole)?, Some(whole)).ok()?.grant()
+    }
+
+    /// [`Self::open_draft`] for a part of a draft that has the profile `whole`. Memoise nothing under its grant.
+    pub fn open_draft_part(
+        &self,
+        handle: &ObjectHandle,
+        whole: &DraftProfile,
+        part: VerifiedView,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        self.logged(self.draft_part_grant(handle, whole, &part).and_then(|grant| self.authorise(handle, grant, part)))
+    }
+
+    /// [`Self::draft_grant`] for a part of a draft that has the profile `whole`.
+    pub fn draft_part_grant(
+        &self,
+        handle: &ObjectHandle,
+        whole: &DraftProfile,
+        part: &VerifiedView,
+    ) -> Option<ReadGrant> {
+        let mut summary = CatalogSummary::of(part.units(), self.access.schema_of(part))?;
+        let others = Vec::from_iter(whole.classes.iter().filter(|class| !summary.classes.contains(class)).cloned());
+        summary.classes.extend(others);
+        self.decide(handle, self.access.new_profile(handle, summary).ok()?, Some(part)).ok()?.grant()
     }
 
     /// Computes and caches a value from the visible part of an object, such as its line in a list. `make` should read only

@@ -4,6 +4,7 @@
 
 mod additions;
 mod collector;
+mod draft_profile;
 mod earlier_words;
 mod editions;
 mod feed;
@@ -52,6 +53,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub(crate) use collector::ObjectIdentity;
+pub use draft_profile::DraftProfile;
 pub use feed::Feed;
 pub use find::{CandidateOrder, TermMatcher, ValueMatches};
 pub use follower::{Follower, RemovedVersion};

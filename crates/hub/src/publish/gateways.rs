@@ -134,15 +134,18 @@ impl Publisher {
         self.catalog.current(id)?.live().map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
     }
 
-    /// The live version of a local object, with its content if that is complete and readable; `None` for imported objects. The
-    /// content is unfiltered: use it as the base of the next version, and never serve it.
-    pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
+    /// The live version of a local object; `None` for imported objects.
+    pub fn live_local(&self, id: &ObjectUuid) -> Result<Option<KnownVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
             return Ok(None);
         };
-        if self.catalog.is_imported(id)? {
-            return Ok(None);
-        }
+        Ok((!self.catalog.is_imported(id)?).then_some(KnownVersion(record)))
+    }
+
+    /// The live version of a local object, with its content if that is complete and readable; `None` for imported objects. The
+    /// content is unfiltered: use it as the base of the next version, and never serve it.
+    pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
+        let Some(KnownVersion(record)) = self.live_local(id)? else { return Ok(None) };
         let view = match stored_view::open(&self.catalog, &record.object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
             view => view.ok().flatten(),

@@ -187,6 +187,11 @@ impl DocumentQueue {
         self.store.queues.remove(self.queue, numbers)
     }
 
+    /// Whether writes are rejected, as in a read-only gateway process.
+    pub fn is_read_only(&self) -> bool {
+        self.store.is_read_only()
+    }
+
     fn stored(&self, entry: &[u8]) -> Vec<u8> {
         [&self.prefix, entry].concat()
     }

@@ -46,6 +46,11 @@ impl ChunkedView {
         self.manifest.layout()
     }
 
+    /// Whether the whole view is a full copy.
+    pub fn is_full(&self) -> bool {
+        self.manifest.is_full
+    }
+
     /// The whole view, exactly as it was verified.
     pub fn open(&self) -> Result<VerifiedView> {
         // A decoded view keeps nothing of a redacted copy's proof, which can be larger than its units.

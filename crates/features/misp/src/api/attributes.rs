@@ -42,9 +42,8 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
     request_body = Value,
     responses((status = 200, description = "The new attributes.", body = Value))
 )]
-pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
-    let body = std::mem::take(&mut upload.body);
-    let work = async move { elements::add(&api, &upload, ATTRIBUTE, move |_, _| Ok(Some(body))).await };
+pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
+    let work = async move { elements::add_members(&api, upload, ATTRIBUTE, None, |_| Ok(())).await };
     Ok(elements::added(ATTRIBUTE, run_to_completion(work).await?))
 }
 

@@ -160,7 +160,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
             if entry.contribution.state == ContributionStatus::Published {
                 return Ok((event, None));
             }
-            let Some(out) = contributions.published_by(&entry)? else {
+            let Some(version) = contributions.published_version(&entry)? else {
                 match contributions.withdrawn_version(&entry)? {
                     Some(_) => contributions.discard(&entry)?,
                     None => drop(contributions.queue.remove(&entry)?),
@@ -168,8 +168,8 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
                 return Ok((event, Some("Event deleted.")));
             };
             let draft = entry.contribution;
-            let authors = draft.published_authors.clone().filter(|_| draft.published == Some(out.version));
-            contributions.queue.close(Contribution { version: out.version, authors, source_version: None, ..draft })?;
+            let authors = draft.published_authors.clone().filter(|_| draft.published == Some(version));
+            contributions.queue.close(Contribution { version, authors, source_version: None, ..draft })?;
             Ok((event, Some(DRAFT_DELETED)))
         };
         let (event, text) = api.read(&upload.writer, delete_draft).await?;

@@ -73,18 +73,15 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
     let lock = lock_event(reader, known.contribution.event)?;
     let entry =
         reader.own_contribution(EventName::Uuid(known.contribution.event))?.ok_or_else(ApiError::event_not_found)?;
-    let out = contributions.published_by(&entry)?;
-    let after = out.as_ref().map(|out| out.version);
-    let tombstone = contributions.withdrawn_version(&entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)));
-    let after = after.or(tombstone);
+    let after = contributions.last_released(&entry)?;
     let (after, document, shown) = match entry.contribution.state {
         ContributionStatus::Published => {
-            let native = out.ok_or_else(ApiError::event_not_found)?.native;
+            let native = contributions.published_by(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
             let incomplete = || forbidden("This hub has only a part of this event: change it at its source.");
             (after, native.ok_or_else(incomplete)?, reader.own_published(&entry)?)
         }
         _ => {
-            let document = contributions.queue.document(&entry)?.ok_or_else(ApiError::event_not_found)?;
+            let document = contributions.document(&entry)?.ok_or_else(ApiError::event_not_found)?;
             let on_hold =
                 (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
             (after.max(on_hold), document.into(), reader.draft(&entry)?)
@@ -92,10 +89,14 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
     };
     let shown = shown.ok_or_else(ApiError::event_not_found)?;
     let editor = (reader.account.id, reader.saw_all(&entry)?);
-    // A version that an operator published later has no authors.
-    let is_theirs = entry.contribution.state != ContributionStatus::Published || entry.contribution.published == after;
-    let authors = if is_theirs { entry.contribution.authors().to_vec() } else { Vec::new() };
+    let authors = earlier_authors(&entry.contribution, after);
     Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
+}
+
+/// An event's authors before a change. `after` is its newest released version, which has no authors if an operator published it.
+pub(super) fn earlier_authors(contribution: &Contribution, after: Option<ObjectVersion>) -> Vec<AccountId> {
+    let is_theirs = contribution.state != ContributionStatus::Published || contribution.published == after;
+    if is_theirs { contribution.authors().to_vec() } else { Vec::new() }
 }
 
 /// Locks an event for editing, or fails at once if somebody else holds the lock.

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use axum::Json;
 use cresset_gateway::Caller;
+use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{
     Element, ElementAddition, ElementEdit, ElementKind, EventName, Fields, Revision, ServedEvent, is_true,
 };
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
+use super::appending::append;
 use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
 use super::error::{ApiError, Result, forbidden};
 use super::params::members;
@@ -18,6 +20,9 @@ use super::saving::{save, show};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
 use crate::reader::{EventReader, ListingScope};
+
+/// A larger addition is merged into the whole event, which needs less memory for each element.
+const PATCH_BYTES_MAX: usize = 1 << 20;
 
 pub(super) enum ElementChange {
     /// A change to the event, in the format of `events/edit`.
@@ -64,6 +69,33 @@ pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, 
     api.look_up(&caller, work).await.map(Json)
 }
 
+/// Like [`add`] for the attributes or objects of the request, but saves them as a patch if possible. `check` gets the whole event, and runs
+/// at least if that has a term from each group of `duplicate`.
+pub(super) async fn add_members(
+    api: &Arc<ApiState>,
+    mut upload: Upload,
+    kind: ElementKind,
+    duplicate: Option<Vec<Vec<SearchTerm>>>,
+    check: impl FnOnce(&ServedEvent) -> Result<()> + Send + 'static,
+) -> Result<Vec<Value>> {
+    let name = upload.name()?;
+    let body = std::mem::take(&mut upload.body);
+    if body.len() <= PATCH_BYTES_MAX {
+        let body = body.clone();
+        let work = move |reader: &EventReader<'_>| {
+            let Ok(addition) = ElementAddition::of_kind(&body, kind, random_uuid(), reader.now()) else {
+                return Ok(None);
+            };
+            let appended = append(reader, name, &addition, duplicate.as_deref())?;
+            Ok(appended.map(|appended| all_shown(appended.shown.as_ref(), kind, &addition.uuids)))
+        };
+        if let Some(added) = api.read(&upload.writer, work).await? {
+            return Ok(added);
+        }
+    }
+    add(api, &upload, kind, move |_, event| check(event).map(|()| Some(body))).await
+}
+
 /// Adds the elements that `make` returns as JSON to an event; returns them as the caller then sees them.
 pub(super) async fn add(
     api: &Arc<ApiState>,
@@ -82,9 +114,14 @@ pub(super) async fn add(
         return Ok(Vec::new());
     };
     let event = show(api, &upload.writer, &save(api, &upload.writer, pending).await?).await?;
-    let all = event.iter().flat_map(|event| event.elements(&|found, _| found == kind));
+    Ok(all_shown(event.as_ref(), kind, &uuids))
+}
+
+/// [`shown`] for many elements.
+fn all_shown(event: Option<&ServedEvent>, kind: ElementKind, uuids: &[ObjectUuid]) -> Vec<Value> {
+    let all = event.into_iter().flat_map(|event| event.elements(&|found, _| found == kind));
     let all: HashMap<ObjectUuid, &Fields> = all.filter_map(|one| Some((one.uuid()?, one.fields))).collect();
-    Ok(uuids.iter().map(|uuid| all.get(uuid).map_or_else(|| unseen(uuid), |fields| json!(fields))).collect())
+    uuids.iter().map(|uuid| all.get(uuid).map_or_else(|| unseen(uuid), |fields| json!(fields))).collect()
 }
 
 /// MISP's response to an addition: one element, or a list.

@@ -3,6 +3,7 @@
 mod add;
 mod analyst_data;
 mod annotating;
+mod appending;
 mod attributes;
 mod clusters;
 mod edit;

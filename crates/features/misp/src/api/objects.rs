@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use cresset_gateway::Caller;
+use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{Element, ElementKind, EventName, Fields, ServedEvent, is_true};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -16,7 +17,6 @@ use super::params::MispParams;
 use super::saving::{run_to_completion, success};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
-use crate::reader::EventReader;
 
 const OBJECT: ElementKind = ElementKind::Object;
 const REFERENCE: ElementKind = ElementKind::Reference;
@@ -42,22 +42,22 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
     request_body = Value,
     responses((status = 200, description = "The new object.", body = Value))
 )]
-pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
+pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let is_in_path = upload.has_parameter("breakOnDuplicate:1");
     let unique = upload.fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
-    let body = std::mem::take(&mut upload.body);
-    let make = move |_: &EventReader<'_>, event: &ServedEvent| {
+    let duplicate = unique.as_ref().map(value_terms);
+    let check = move |event: &ServedEvent| {
         let new = unique.as_ref().map(content);
         let mut living = event.objects().filter(|object| !is_true(object.get("deleted")));
         match new.and_then(|new| living.find(|object| content(object) == new)?.get("uuid")?.as_str()) {
             Some(uuid) => Err(forbidden(format!(
                 "Duplicate object found (UUID {uuid}). Since breakOnDuplicate is set the object will not be added."
             ))),
-            None => Ok(Some(body)),
+            None => Ok(()),
         }
     };
-    let added = run_to_completion(async move { elements::add(&api, &upload, OBJECT, make).await }).await?;
-    Ok(elements::added(OBJECT, added))
+    let work = async move { elements::add_members(&api, upload, OBJECT, duplicate, check).await };
+    Ok(elements::added(OBJECT, run_to_completion(work).await?))
 }
 
 /// Edits an object. If the request lists attributes, omitted attributes are deleted, as in MISP.
@@ -143,6 +143,12 @@ fn content(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
     let values =
         attributes_of(object).map(|attribute| ["object_relation", "type", "value"].map(|key| text(attribute.get(key))));
     (object.get("name"), values.collect())
+}
+
+/// The terms that every duplicate of an object has, each as a group of its own.
+fn value_terms(object: &Fields) -> Vec<Vec<SearchTerm>> {
+    let values = attributes_of(object).filter_map(|attribute| attribute.get("value")?.as_str()).map(str::trim);
+    values.filter(|value| !value.is_empty()).map(|value| vec![SearchTerm::Exact(value.to_lowercase())]).collect()
 }
 
 fn without_deleted(Json(mut document): Json<Value>) -> Json<Value> {

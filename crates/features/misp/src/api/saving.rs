@@ -86,10 +86,10 @@ async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> R
     let state = if pending.is_published { ContributionStatus::Submitted } else { ContributionStatus::Draft };
     let work = move |api: &ApiState| {
         // Reject documents that could never be published.
-        api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
+        let marked = api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
         cancel_hold(api, &pending)?;
         let contribution = contribution(api, &caller, &pending, state.clone());
-        api.contributions.queue.save(contribution, pending.document)?;
+        api.contributions.save(contribution, pending.document, Some(marked))?;
         tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "saved an event");
         Ok(SavedEvent { event: pending.event, title: pending.title, state, release: None })
     };
@@ -170,6 +170,7 @@ fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state
         source_version: pending.source_version,
         published_authors: pending.before.as_ref().and_then(|before| before.published_authors.clone()),
         replaces: pending.before.as_ref().and_then(|before| before.replaces),
+        layout: None,
     }
 }
 

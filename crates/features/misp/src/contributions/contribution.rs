@@ -1,5 +1,7 @@
 //! The stored form of a contribution.
 
+use std::collections::BTreeSet;
+
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
@@ -30,7 +32,7 @@ pub struct Contribution {
     /// The account that changed it last.
     #[n(4)]
     pub account: AccountId,
-    /// Size of its document; 0 if it has none.
+    /// Size of its document, without a published version to which it adds; 0 if it has none.
     #[n(5)]
     pub bytes: u64,
     /// When its status last changed.
@@ -55,6 +57,32 @@ pub struct Contribution {
     /// erasure.
     #[n(12)]
     pub replaces: Option<ObjectVersion>,
+    /// Where the rest of the event is, if the entry's document is only its head. Releases up to 0.3.0 stored the whole event.
+    #[n(13)]
+    pub layout: Option<DraftLayout>,
+}
+
+/// The parts of a draft besides its head. Chunks and the index are documents of further queue entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct DraftLayout {
+    /// The published version to which the draft adds.
+    #[n(0)]
+    pub(super) base: Option<ObjectVersion>,
+    /// For each chunk, the position of its first element and its queue number.
+    #[n(1)]
+    pub(super) chunks: Vec<(u32, u64)>,
+    /// The queue number of the terms that are not in the head.
+    #[n(2)]
+    pub(super) index: Option<u64>,
+}
+
+impl DraftLayout {
+    /// The queue number of the only chunk that can have this position.
+    pub(super) fn chunk_of(&self, position: u32) -> Option<u64> {
+        let after = self.chunks.partition_point(|(first, _)| *first <= position);
+        self.chunks.get(after.checked_sub(1)?).map(|(_, number)| *number)
+    }
 }
 
 /// The status of a contribution.
@@ -134,6 +162,12 @@ impl ContributionStatus {
 impl Contribution {
     pub(crate) fn authors(&self) -> &[AccountId] {
         self.authors.as_deref().unwrap_or_default()
+    }
+
+    /// The queue numbers of the draft's chunks and index.
+    pub(super) fn parts(&self) -> BTreeSet<QueueNumber> {
+        let Some(layout) = &self.layout else { return BTreeSet::new() };
+        layout.chunks.iter().map(|(_, number)| *number).chain(layout.index).map(QueueNumber).collect()
     }
 
     /// The status as JSON, shown to the owning organisation next to the event.

@@ -74,12 +74,12 @@ impl Contributions {
     /// published version, or is removed if there is none.
     pub(crate) fn refresh_with_document(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Some(entry) = self.refresh(entry)? else { return Ok(None) };
-        if entry.contribution.state == ContributionStatus::Published || self.queue.document(&entry)?.is_some() {
+        if entry.contribution.state == ContributionStatus::Published || self.queue.has_document(&entry)? {
             return Ok(Some(entry));
         }
-        match self.published_by(&entry)? {
-            Some(published) => {
-                let closed = Contribution { version: published.version, ..entry.contribution.clone() };
+        match self.published_version(&entry)? {
+            Some(version) => {
+                let closed = Contribution { version, ..entry.contribution.clone() };
                 self.queue.close_if_unchanged(&entry, closed)
             }
             None => self.queue.remove(&entry),
@@ -119,7 +119,25 @@ impl Contributions {
             return self.queue.close(contribution);
         }
         let held = Contribution { state: ContributionStatus::OnHold, ..contribution };
-        self.queue.save(held, Arc::unwrap_or_clone(document.bytes()))
+        let document = Arc::unwrap_or_clone(document.bytes());
+        let marked = self.publisher.parse_one(&document).ok();
+        self.save(held, document, marked)
+    }
+
+    /// The live version of an event, if the entry's own organisation published the event.
+    pub(crate) fn published_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>, StoreError> {
+        if entry.contribution.published.is_none() {
+            return Ok(None);
+        }
+        Ok(self.publisher.live_local(&entry.contribution.event)?.map(|live| live.version()))
+    }
+
+    /// The newest version that others may have: the published one, or the tombstone (empty version) of its withdrawal.
+    pub(crate) fn last_released(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
+        match self.published_version(entry)? {
+            Some(version) => Ok(Some(version)),
+            None => Ok(self.withdrawn_version(entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)))),
+        }
     }
 
     /// Like [`Self::published`], but only if the entry's own organisation published the event.
@@ -147,7 +165,7 @@ impl Contributions {
 
     /// The entry's whole document, marked as if it were released now, so that policy filters drafts like published events.
     pub(crate) fn view(&self, entry: &ContributionEntry) -> Result<Option<VerifiedView>, StoreError> {
-        let Some(document) = self.queue.document(entry)? else { return Ok(None) };
+        let Some(document) = self.document(entry)? else { return Ok(None) };
         let event = entry.contribution.event.hyphenated();
         let warn = |error: &_| tracing::warn!(%event, %error, "hiding a draft that can no longer be parsed");
         Ok(self.publisher.draft_view(&document).inspect_err(warn).ok())

@@ -5,16 +5,24 @@
 
 mod authors;
 mod contribution;
+mod documents;
+mod head;
 mod lifecycle;
 mod lock;
 mod lookup;
 mod owners;
+mod patch;
 mod queue;
 mod removal;
 mod review;
+mod terms;
+#[cfg(test)]
+mod tests;
 
+pub(crate) use authors::with_editor;
 pub(crate) use contribution::Result;
-pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus};
+pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus, DraftLayout};
+pub(crate) use documents::DraftPart;
 pub use lifecycle::{Contributions, PublishedDocument};
 pub(crate) use lock::EventLock;
 pub use lookup::DraftLookup;

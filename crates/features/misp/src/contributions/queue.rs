@@ -1,13 +1,19 @@
 //! The stored entries, indexed in memory by event and organisation, with their quotas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cresset_gateway::storage::DocumentQueue;
 use cresset_interop::misp::server::annotation_events;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
+use minicbor::Decode;
+use moka::sync::Cache;
 
+use super::head::NewChunk;
+use super::terms::DraftTerms;
 use super::{Contribution, ContributionEntry, ContributionError, ContributionStatus, Result};
 
 /// Maximum entries. Beyond it, the least recently changed published entries are evicted and their events become read-only.
@@ -20,6 +26,19 @@ const OPEN_BYTES_PER_ORGANISATION_MAX: u64 = OPEN_BYTES_MAX / 8;
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Longest title that is kept beside the document.
 const TITLE_CHARS_MAX: usize = 300;
+/// The entry of a chunk or index: CBOR's `null`.
+const PART: [u8; 1] = [0xf6];
+/// Enough for the terms of more than a million attributes.
+const TERMS_CACHED_BYTES_MAX: u64 = 32 << 20;
+
+/// What to store for an entry, besides the chunks that its layout already has.
+pub(super) struct NewDocument {
+    /// The entry's own document.
+    pub(super) head: Vec<u8>,
+    pub(super) chunks: Vec<NewChunk>,
+    /// Replaces the index. Required with new chunks.
+    pub(super) index: Option<Vec<u8>>,
+}
 
 /// Keyed by event and organisation, so that one organisation's draft does not reserve the UUID.
 type ContributionIndex = BTreeMap<(ObjectUuid, ObjectUuid), ContributionEntry>;
@@ -28,17 +47,24 @@ type ContributionIndex = BTreeMap<(ObjectUuid, ObjectUuid), ContributionEntry>;
 pub struct ContributionQueue {
     stored: DocumentQueue,
     index: parking_lot::Mutex<Option<ContributionIndex>>,
+    /// The terms in heads and indexes, by queue number.
+    terms: Cache<u64, Arc<DraftTerms>>,
+    /// The entries of which a part was found missing.
+    lost: Cache<u64, ()>,
 }
 
 impl ContributionQueue {
     /// The entries are read on first use.
     pub fn new(stored: DocumentQueue) -> Self {
-        Self { stored, index: parking_lot::Mutex::default() }
+        let weigh = |_: &u64, terms: &Arc<DraftTerms>| u32::try_from(terms.bytes()).unwrap_or(u32::MAX);
+        let terms = Cache::builder().max_capacity(TERMS_CACHED_BYTES_MAX).weigher(weigh).build();
+        Self { stored, index: parking_lot::Mutex::default(), terms, lost: Cache::new(OPEN_MAX as u64) }
     }
 
     /// Drops the in-memory index, after another process has changed the entries.
     pub fn unload(&self) {
         *self.index.lock() = None;
+        self.terms.invalidate_all();
     }
 
     pub(crate) fn find(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<Option<ContributionEntry>> {
@@ -63,24 +89,70 @@ impl ContributionQueue {
         self.with_index(|index| Ok(index.values().filter(|entry| accepts(&entry.contribution)).cloned().collect()))
     }
 
-    /// The unfiltered document of an entry; `None` if it has none, or if its key is destroyed or lost.
-    pub(crate) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
+    /// An entry's own document, which may be only a head; `None` if it has none, or if its key is destroyed or lost.
+    pub(super) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
         self.stored.document(entry.number)
     }
 
+    /// Whether an entry has a document, of which no part is known to be lost.
+    pub(super) fn has_document(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
+        Ok(!self.lost.contains_key(&entry.number.0) && self.document(entry)?.is_some())
+    }
+
+    pub(super) fn note_lost(&self, entry: &ContributionEntry) {
+        self.lost.insert(entry.number.0, ());
+    }
+
+    /// A head, chunk or index; `None` if it is destroyed or lost.
+    pub(super) fn decoded<T: for<'b> Decode<'b, ()>>(&self, number: u64) -> Result<Option<T>, StoreError> {
+        let Some(bytes) = self.stored.document(QueueNumber(number))? else { return Ok(None) };
+        minicbor::decode(&bytes).map(Some).map_err(|_| StoreError::Inconsistent { what: "draft" })
+    }
+
+    /// The terms that `extract` takes from a head or index.
+    pub(super) fn terms<T: for<'b> Decode<'b, ()>>(
+        &self,
+        number: u64,
+        extract: impl FnOnce(T) -> DraftTerms,
+    ) -> Result<Option<Arc<DraftTerms>>, StoreError> {
+        if let Some(cached) = self.terms.get(&number) {
+            return Ok(Some(cached));
+        }
+        let terms = self.decoded::<T>(number)?.map(extract).map(Arc::new);
+        Ok(terms.inspect(|terms| self.terms.insert(number, Arc::clone(terms))))
+    }
+
     /// Saves a document in place of the previous one.
-    pub(crate) fn save(&self, contribution: Contribution, document: Vec<u8>) -> Result<ContributionEntry> {
-        let contribution = Contribution { bytes: document.len() as u64, ..with_short_title(contribution) };
+    pub(super) fn save(&self, contribution: Contribution, document: NewDocument) -> Result<ContributionEntry> {
+        let contribution = with_short_title(contribution);
         self.with_index(|index| {
             check_quota(index, &contribution)?;
-            let entry =
-                ContributionEntry { number: self.stored.push(codec::encode(&contribution), document)?, contribution };
+            let entry = self.push(contribution, document)?;
             if let Some(before) = index.insert(key(&entry.contribution), entry.clone()) {
                 // A crash before this removal leaves both entries; the newer one is used when loading.
-                self.stored.remove(&[before.number])?;
+                let unused = &before.contribution.parts() - &entry.contribution.parts();
+                self.destroy(unused.into_iter().chain([before.number]))?;
             }
             Ok(entry)
         })
+    }
+
+    /// Writes the new parts, and then the entry that names them.
+    fn push(&self, mut contribution: Contribution, document: NewDocument) -> Result<ContributionEntry, StoreError> {
+        let NewDocument { head, chunks, index } = document;
+        if let (Some(layout), Some(index)) = (&mut contribution.layout, index) {
+            let (positions, chunks): (Vec<u32>, Vec<Vec<u8>>) = chunks.into_iter().unzip();
+            let parts = self.stored.push_all(chunks.into_iter().chain([index]).map(|part| (PART.to_vec(), part)))?;
+            layout.chunks.extend(positions.into_iter().zip(parts.iter().map(|number| number.0)));
+            layout.index = parts.last().map(|number| number.0);
+        }
+        Ok(ContributionEntry { number: self.stored.push(codec::encode(&contribution), head)?, contribution })
+    }
+
+    fn destroy(&self, numbers: impl IntoIterator<Item = QueueNumber>) -> Result<(), StoreError> {
+        let numbers = Vec::from_iter(numbers);
+        numbers.iter().for_each(|number| self.terms.invalidate(&number.0));
+        if numbers.is_empty() { Ok(()) } else { self.stored.remove(&numbers) }
     }
 
     /// Changes the status and keeps the document. If the entry no longer equals `copy`, only returns the current entry.
@@ -108,7 +180,7 @@ impl ContributionQueue {
     /// Destroys an entry with its document.
     pub(crate) fn remove(&self, copy: &ContributionEntry) -> Result<Option<ContributionEntry>> {
         self.if_unchanged(copy, |index| {
-            self.stored.remove(&[copy.number])?;
+            self.destroy(copy.contribution.parts().into_iter().chain([copy.number]))?;
             index.remove(&key(&copy.contribution));
             Ok(None)
         })
@@ -153,17 +225,27 @@ impl ContributionQueue {
     }
 
     fn with_index<T>(&self, work: impl FnOnce(&mut ContributionIndex) -> Result<T>) -> Result<T> {
-        match &mut *self.index.lock() {
+        let mut loaded = self.index.lock();
+        let result = match &mut *loaded {
             Some(index) => work(index),
             unloaded => work(unloaded.insert(self.load()?)),
+        };
+        if matches!(result, Err(ContributionError::Store(_))) {
+            // A write may have stopped half way. Loading again destroys the parts that it left behind.
+            *loaded = None;
         }
+        result
     }
 
-    /// Loads the index, skipping damaged entries.
+    /// Loads the index, skipping damaged entries, and destroys what an interrupted write left behind.
     fn load(&self) -> Result<ContributionIndex> {
         let mut index = ContributionIndex::new();
-        let mut outdated = Vec::new();
+        let mut outdated = BTreeSet::new();
         for (number, bytes) in self.stored.entries()? {
+            if bytes == PART {
+                outdated.insert(number);
+                continue;
+            }
             match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
                 Ok(contribution) => {
                     let before = index.insert(key(&contribution), ContributionEntry { number, contribution });
@@ -172,8 +254,14 @@ impl ContributionQueue {
                 Err(error) => tracing::error!(number = number.0, %error, "a contribution cannot be read"),
             }
         }
-        if !outdated.is_empty() {
-            self.stored.remove(&outdated)?;
+        for part in index.values().flat_map(|entry| entry.contribution.parts()) {
+            outdated.remove(&part);
+        }
+        // Reads go on when the store cannot be written, for example on a full disk.
+        if !self.stored.is_read_only()
+            && let Err(error) = self.destroy(outdated)
+        {
+            tracing::warn!(%error, "cannot remove outdated drafts: the next start tries again");
         }
         Ok(index)
     }
@@ -187,6 +275,7 @@ impl ContributionQueue {
     fn close_in(&self, index: &mut ContributionIndex, contribution: Contribution) -> Result<ContributionEntry> {
         let contribution = Contribution {
             bytes: 0,
+            layout: None,
             state: ContributionStatus::Published,
             published: Some(contribution.version),
             published_authors: contribution.authors.clone(),
@@ -194,7 +283,12 @@ impl ContributionQueue {
         };
         let bytes = codec::encode(&contribution);
         let number = match index.get(&key(&contribution)) {
-            Some(before) => self.stored.close(before.number, &bytes).map(|()| before.number)?,
+            Some(before) => {
+                self.stored.close(before.number, &bytes)?;
+                self.terms.invalidate(&before.number.0);
+                self.destroy(before.contribution.parts())?;
+                before.number
+            }
             None => self.stored.push_entry(&bytes)?,
         };
         let entry = ContributionEntry { number, contribution };
@@ -249,7 +343,6 @@ fn with_short_title(contribution: Contribution) -> Contribution {
 mod tests {
     use cresset_hub::access::AccountId;
     use cresset_protocol::ids::ObjectVersion;
-    use cresset_provenance::queues::QueueNumber;
 
     use super::*;
 
@@ -268,6 +361,7 @@ mod tests {
             source_version: None,
             published_authors: None,
             replaces: None,
+            layout: None,
         }
     }
 

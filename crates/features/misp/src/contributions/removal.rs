@@ -56,7 +56,8 @@ impl Contributions {
         let busy = || ServiceError::not_yet("somebody is changing this event");
         let _lock = self.try_lock(event).ok_or_else(busy)?;
         let current = self.queue.about(&event)?.into_iter().find(|current| current.number == entry.number);
-        self.queue.save(current.ok_or_else(busy)?.contribution, document)?;
+        let marked = self.publisher.parse_one(&document).ok();
+        self.save(current.ok_or_else(busy)?.contribution, document, marked)?;
         Ok(())
     }
 

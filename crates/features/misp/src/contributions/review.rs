@@ -167,7 +167,7 @@ impl Contributions {
     }
 
     fn submitted_document(&self, entry: &ContributionEntry) -> Result<Vec<u8>, ServiceError> {
-        self.queue.document(entry)?.ok_or_else(|| ServiceError::not_found("the contribution's document"))
+        self.document(entry)?.ok_or_else(|| ServiceError::not_found("the contribution's document"))
     }
 
     fn summary(&self, accounts: &Accounts, entry: &ContributionEntry) -> Result<ContributionSummary> {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
-use cresset_hub::access::{ALL_OBJECTS, ObjectHandle};
+use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, SearchTerm};
 use cresset_interop::misp::server::{EventName, IndexEntry, ServedEvent, first_uuid};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use serde_json::{Value, json};
 
 use super::{EventReader, EventView};
-use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, Result};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, DraftPart, Result};
 
 pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so yours cannot be shared. Delete \
                                     yours, and submit its new content under another UUID.";
@@ -74,13 +74,53 @@ impl EventReader<'_> {
 
     /// The visible part of a draft. The account that changed it last gets its status even if policy hides all of it.
     pub(crate) fn draft(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
+        if let Some(terms) = &self.sought
+            && let Some(part) = self.contributions().part(entry, terms)?
+        {
+            return self.draft_part(entry, part);
+        }
         let authorised = match self.contributions().view(entry)? {
             Some(whole) => self.for_document(entry).objects.open_draft(&self.draft_handle(entry), whole)?,
             None => None,
         };
-        let event = authorised.and_then(|authorised| self.render(authorised));
+        Ok(self.with_status(entry, authorised.and_then(|authorised| self.render(authorised))))
+    }
+
+    /// Like [`Self::draft`], for only some of its elements.
+    pub(crate) fn draft_part(
+        &self,
+        entry: &ContributionEntry,
+        part: DraftPart,
+    ) -> Result<Option<EventView>, StoreError> {
+        let handle = self.draft_handle(entry);
+        let authorised = self.for_document(entry).objects.open_draft_part(&handle, &part.profile, part.view)?;
+        let event = authorised.and_then(|authorised| {
+            self.events.ids.register_part(authorised.view());
+            self.render_unregistered(authorised)
+        });
+        Ok(self.with_status(entry, event))
+    }
+
+    fn with_status(&self, entry: &ContributionEntry, event: Option<EventView>) -> Option<EventView> {
         let event = event.map(|event| event.into_draft(entry.contribution.status_json()));
-        Ok(event.or_else(|| self.undisclosed(entry).map(EventView::from)))
+        event.or_else(|| self.undisclosed(entry).map(EventView::from))
+    }
+
+    /// Whether a draft can affect a search: it may have a term from each group, or it hides a published version that may.
+    pub(super) fn is_candidate(
+        &self,
+        entry: &ContributionEntry,
+        terms: &[Vec<SearchTerm>],
+    ) -> Result<bool, StoreError> {
+        let Contribution { event, published, ref state, .. } = entry.contribution;
+        if self.contributions().may_match(entry, terms)? {
+            return Ok(true);
+        }
+        if published.is_none() && *state != ContributionStatus::OnHold {
+            return Ok(false);
+        }
+        let query = Query { uuids: event..=event, terms: terms.to_vec(), ..Query::default() };
+        Ok(self.scan(&query).next().transpose()?.is_some())
     }
 
     /// An event as the account works with it: its organisation's draft if there is one, else the published version.
@@ -124,6 +164,20 @@ impl EventReader<'_> {
                 .and_then(|it| self.objects.draft_grant(&self.draft_handle(entry), &it)),
         };
         Ok(grant.is_some_and(|grant| grant.is_unrestricted()))
+    }
+
+    /// Like [`Self::saw_all`], without reading more than `part`. `None` if the account does not see the event.
+    pub(crate) fn saw_all_by_part(
+        &self,
+        entry: &ContributionEntry,
+        part: &DraftPart,
+    ) -> Result<Option<bool>, StoreError> {
+        if entry.contribution.state == ContributionStatus::Published || self.is_author(entry) {
+            let saw_all = self.saw_all(entry)?;
+            return Ok((saw_all || self.sees(&entry.contribution.event)?).then_some(saw_all));
+        }
+        let grant = self.objects.draft_part_grant(&self.draft_handle(entry), &part.profile, &part.view);
+        Ok(grant.map(|grant| grant.is_unrestricted()))
     }
 
     /// Whether the account sees somebody else's event in place of its organisation's draft.

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::ControlFlow;
 
 use cresset_hub::access::{ObjectHandle, Query};
 use cresset_interop::misp::server::{
@@ -93,7 +93,7 @@ impl LocatedElement {
 }
 
 impl<'a> EventReader<'a> {
-    /// Visits the drafts in the query's range of UUIDs, in the order in which they were saved, then the published events that may match it.
+    /// Visits the drafts that may match the query, in the order in which they were saved, then the published events that may.
     pub(crate) fn each_listed(
         &self,
         listing: ListingScope,
@@ -152,7 +152,7 @@ impl<'a> EventReader<'a> {
         let mut drafted = BTreeSet::new();
         let mut is_done = false;
         if listing != ListingScope::Published {
-            self.each_draft(&query.uuids, &mut |listed| {
+            self.each_draft(query, &mut |listed| {
                 drafted.insert(*listed.uuid());
                 visit(listed).inspect(|next| is_done = next.is_break())
             })?;
@@ -169,11 +169,20 @@ impl<'a> EventReader<'a> {
         Ok(found)
     }
 
-    pub(super) fn each_draft(&self, range: &RangeInclusive<ObjectUuid>, visit: ListingVisitor<'_, 'a>) -> Result<()> {
-        for entry in self.open_contributions(range)? {
-            let Some(line) = self.draft_line(&entry)? else { continue };
+    pub(super) fn each_draft(&self, query: &Query, visit: ListingVisitor<'_, 'a>) -> Result<()> {
+        for entry in self.open_contributions(&query.uuids)? {
+            if !self.is_candidate(&entry, &query.terms)? {
+                continue;
+            }
+            // The cached index entry needs the whole draft, so a search for single elements makes one from its part.
+            let (line, content) = match self.sought {
+                Some(_) => self.draft(&entry)?.map_or((None, None), |event| (event.index_line(), Some(event))),
+                None => (self.draft_line(&entry)?, None),
+            };
+            let Some(line) = line else { continue };
             let handle = &self.draft_handle(&entry);
-            let listed = ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content: Cell::new(None) };
+            let listed =
+                ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content: Cell::new(content) };
             if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
                 break;
             }

@@ -139,11 +139,12 @@ impl EventReader<'_> {
                 }
             }
         };
-        reader.each_draft(&ALL_OBJECTS, &mut |draft| {
+        let query = Query { terms, ..Query::default() };
+        reader.each_draft(&query, &mut |draft| {
             add(draft.open()?);
             Ok(ControlFlow::Continue(()))
         })?;
-        for handle in self.scan(&Query { terms, ..Query::default() }) {
+        for handle in self.scan(&query) {
             add(reader.content(&handle?)?);
         }
         let all: BTreeSet<AttributeRef> = found.into_values().flatten().collect();

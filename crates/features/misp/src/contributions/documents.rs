@@ -1,0 +1,189 @@
+//! Stores the documents of drafts, and reads them whole or in part.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+
+use cresset_hub::access::{DraftProfile, SearchTerm};
+use cresset_hub::publish::DraftBase;
+use cresset_interop::misp::server::{ElementList, PackedEvent, SplitEvent, join_event};
+use cresset_protocol::codec;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+
+use super::contribution::DraftLayout;
+use super::head::{DraftElement, DraftHead, NewChunk};
+use super::queue::NewDocument;
+use super::terms::{DraftTerms, NO_POSITION, selects_elements};
+use super::{Contribution, ContributionEntry, Contributions, Result};
+
+/// An event's own fields and some of its elements, marked as in the whole draft.
+pub(crate) struct DraftPart {
+    pub(crate) view: VerifiedView,
+    /// The profile of the whole draft.
+    pub(crate) profile: DraftProfile,
+}
+
+impl Contributions {
+    /// Saves a document in place of the previous one. Without `marked`, its parsed form, it can only be read whole.
+    pub(crate) fn save(
+        &self,
+        contribution: Contribution,
+        document: Vec<u8>,
+        marked: Option<CtiObject>,
+    ) -> Result<ContributionEntry> {
+        let contribution = Contribution { bytes: document.len() as u64, layout: None, ..contribution };
+        let divided = marked.and_then(|marked| {
+            let profile = self.publisher.draft_profile(&marked.units)?;
+            Some(DraftHead::of_event(SplitEvent::of(&document)?, marked.units, &profile))
+        });
+        let Some((head, chunks)) = divided else {
+            return self.queue.save(contribution, NewDocument { head: document, chunks: Vec::new(), index: None });
+        };
+        drop(document);
+        self.save_head(contribution, DraftLayout::default(), head, chunks)
+    }
+
+    /// Saves a head with new chunks, and keeps the chunks of `layout`.
+    pub(super) fn save_head(
+        &self,
+        contribution: Contribution,
+        layout: DraftLayout,
+        mut head: DraftHead,
+        chunks: Vec<NewChunk>,
+    ) -> Result<ContributionEntry> {
+        let mut index = None;
+        if !chunks.is_empty() {
+            let stored = layout.index.map_or(Ok(Some(DraftTerms::default())), |number| self.queue.decoded(number))?;
+            let mut terms = stored.ok_or(StoreError::Inconsistent { what: "index of a draft" })?;
+            terms.merge(&take(&mut head.terms));
+            index = Some(codec::encode(&terms));
+        }
+        let document = NewDocument { head: codec::encode(&head), chunks, index };
+        self.queue.save(Contribution { layout: Some(layout), ..contribution }, document)
+    }
+
+    /// The unfiltered document of an entry; `None` if it has none, or if any part of it is destroyed or lost.
+    pub(crate) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
+        let (document, is_complete) = self.readable_document(entry)?;
+        Ok(document.filter(|_| is_complete))
+    }
+
+    /// As much of an entry's document as can be read, and whether that is all of it.
+    pub(crate) fn readable_document(&self, entry: &ContributionEntry) -> Result<(Option<Vec<u8>>, bool), StoreError> {
+        let Some(layout) = &entry.contribution.layout else { return Ok((self.queue.document(entry)?, true)) };
+        let head = self.queue.decoded::<DraftHead>(entry.number.0)?;
+        let base = self.base(entry, layout)?.map_or(Ok(None), |base| base.open())?;
+        let mut is_complete = head.is_some() && base.is_some() == layout.base.is_some();
+        let mut elements = Vec::new();
+        for (_, number) in &layout.chunks {
+            let chunk = self.queue.decoded::<Vec<DraftElement>>(*number)?;
+            is_complete &= chunk.is_some();
+            elements.extend(chunk.into_iter().flatten());
+        }
+        let mut head = head.unwrap_or_else(DraftHead::empty);
+        elements.append(&mut head.recent);
+        if !is_complete {
+            self.queue.note_lost(entry);
+        }
+        Ok((assemble(&head, base, &elements, &[]), is_complete))
+    }
+
+    /// Whether a draft may have a term from each group.
+    pub(crate) fn may_match(&self, entry: &ContributionEntry, groups: &[Vec<SearchTerm>]) -> Result<bool, StoreError> {
+        entry.contribution.layout.as_ref().map_or(Ok(true), |layout| self.may_match_in(entry, layout, groups))
+    }
+
+    pub(super) fn may_match_in(
+        &self,
+        entry: &ContributionEntry,
+        layout: &DraftLayout,
+        groups: &[Vec<SearchTerm>],
+    ) -> Result<bool, StoreError> {
+        for terms in groups {
+            if self.positions(entry, terms)?.is_some_and(|positions| positions.is_empty())
+                && !self.base(entry, layout)?.map_or(Ok(false), |base| base.may_have(terms))?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// A part with at least the elements that have any of the terms. `None` if the draft must be read whole.
+    pub(crate) fn part(
+        &self,
+        entry: &ContributionEntry,
+        terms: &[SearchTerm],
+    ) -> Result<Option<DraftPart>, StoreError> {
+        let Contribution { event, layout: Some(layout), .. } = &entry.contribution else { return Ok(None) };
+        if !terms.iter().all(|term| selects_elements(term, event)) {
+            return Ok(None);
+        }
+        let Some(positions) = self.positions(entry, terms)? else { return Ok(None) };
+        let Some(mut head) = self.queue.decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
+        let chunked_below = head.recent.first().map_or(NO_POSITION, |first| first.position);
+        let chunks: BTreeSet<u64> =
+            positions.range(..chunked_below).filter_map(|position| layout.chunk_of(*position)).collect();
+        let is_selected = |element: &DraftElement| positions.contains(&element.position);
+        let mut elements = Vec::from_iter(take(&mut head.recent).into_iter().filter(is_selected));
+        for number in chunks {
+            let Some(chunk) = self.queue.decoded::<Vec<DraftElement>>(number)? else { return Ok(None) };
+            elements.extend(chunk.into_iter().filter(is_selected));
+        }
+        let base = self.base(entry, layout)?.map_or(Ok(None), |base| base.open_part(terms))?;
+        if base.is_some() != layout.base.is_some() {
+            return Ok(None);
+        }
+        Ok(assemble(&head, base, &elements, &[]).and_then(|document| self.mark_part(&head, &document)))
+    }
+
+    /// Marks the document of a part. `None` if the result could differ from marking the whole draft.
+    pub(super) fn mark_part(&self, head: &DraftHead, document: &[u8]) -> Option<DraftPart> {
+        let whole: DraftProfile = minicbor::decode(&head.profile).ok()?;
+        let view = self.publisher.draft_view(document).ok()?;
+        let profile = whole.with_part(self.publisher.draft_profile(view.units())?)?;
+        Some(DraftPart { view, profile })
+    }
+
+    pub(super) fn base(
+        &self,
+        entry: &ContributionEntry,
+        layout: &DraftLayout,
+    ) -> Result<Option<DraftBase<'_>>, StoreError> {
+        layout.base.map_or(Ok(None), |version| self.publisher.draft_base(&entry.contribution.event, version))
+    }
+
+    /// The positions of the draft's own elements that may have any of the terms; `None` if its terms cannot be read.
+    fn positions(&self, entry: &ContributionEntry, terms: &[SearchTerm]) -> Result<Option<BTreeSet<u32>>, StoreError> {
+        let Some(layout) = &entry.contribution.layout else { return Ok(Some(BTreeSet::new())) };
+        let Some(recent) = self.queue.terms(entry.number.0, |head: DraftHead| head.terms)? else { return Ok(None) };
+        let mut positions = recent.positions(terms);
+        if let Some(number) = layout.index {
+            let Some(index) = self.queue.terms(number, |index: DraftTerms| index)? else { return Ok(None) };
+            positions.append(&mut index.positions(terms));
+        }
+        Ok(Some(positions))
+    }
+}
+
+/// Builds a document with the elements of the base, then the head's context and `stored` by position, then `new`.
+pub(super) fn assemble(
+    head: &DraftHead,
+    base: Option<VerifiedView>,
+    stored: &[DraftElement],
+    new: &[(ElementList, &str)],
+) -> Option<Vec<u8>> {
+    let mut own = Vec::from_iter(head.context.iter().chain(stored));
+    own.sort_by_key(|element| element.position);
+    let mut members = Vec::from_iter(own.into_iter().map(DraftElement::as_member));
+    members.extend_from_slice(new);
+    let Some(view) = base else { return join_event(&head.outline, head.version, &members).ok() };
+    let rebuilt = PackedEvent::of_view(&view).ok()?;
+    drop(view);
+    let document = rebuilt.document();
+    let base = SplitEvent::of(&document)?;
+    let mut all = Vec::from_iter(base.members.iter().map(|member| (member.list, member.text)));
+    all.extend_from_slice(&members);
+    join_event(&base.outline, head.version, &all).ok()
+}

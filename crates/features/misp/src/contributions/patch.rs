@@ -1,0 +1,110 @@
+//! Adds attributes and objects to a draft or a published event without reading its other elements.
+
+use std::collections::HashSet;
+
+use cresset_hub::access::SearchTerm;
+use cresset_interop::misp::intake;
+use cresset_interop::misp::server::{ElementAddition, ElementKind, SplitEvent};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::limits::ATTRIBUTES_MAX;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::contribution::DraftLayout;
+use super::documents::{DraftPart, assemble};
+use super::head::{DraftHead, NewChunk};
+use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, Result};
+
+/// A larger event is parsed whole for each addition, which checks the limits of an object.
+const FIELDS_MAX: u64 = ATTRIBUTES_MAX as u64 * 3 / 4;
+
+/// An addition that is marked, and not yet saved.
+pub(crate) struct DraftPatch {
+    /// The part of the event that has the new elements.
+    pub(crate) part: DraftPart,
+    /// The document of that part.
+    pub(crate) document: Vec<u8>,
+    pub(crate) title: String,
+    layout: DraftLayout,
+    head: DraftHead,
+    chunks: Vec<NewChunk>,
+    added_bytes: u64,
+}
+
+impl Contributions {
+    /// Prepares an addition. Requires the event's lock.
+    ///
+    /// `None` if it needs the whole event: it is invalid, changes restrictions, reuses a UUID, or the event may have a term from each
+    /// group of `duplicate`.
+    pub(crate) fn patch(
+        &self,
+        entry: &ContributionEntry,
+        addition: &ElementAddition,
+        duplicate: Option<&[Vec<SearchTerm>]>,
+        version: ObjectVersion,
+    ) -> Result<Option<DraftPatch>> {
+        let Some((layout, mut head)) = self.patch_target(entry)? else { return Ok(None) };
+        let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
+        if self.may_match_in(entry, &layout, &[uuids])?
+            || duplicate.map_or(Ok(false), |groups| self.may_match_in(entry, &layout, groups))?
+        {
+            return Ok(None);
+        }
+        let base = self.base(entry, &layout)?.map_or(Ok(None), |base| base.open_part(&[]))?;
+        if base.is_some() != layout.base.is_some() {
+            return Ok(None);
+        }
+        head.version = Some(version);
+        Ok(self.mark_addition(layout, head, base, addition))
+    }
+
+    /// Saves a patch. `contribution` has the size of the draft before it.
+    pub(crate) fn save_patch(
+        &self,
+        mut contribution: Contribution,
+        patch: DraftPatch,
+    ) -> Result<(ContributionEntry, DraftPart)> {
+        contribution.bytes += patch.added_bytes;
+        Ok((self.save_head(contribution, patch.layout, patch.head, patch.chunks)?, patch.part))
+    }
+
+    /// The entry's draft, or an empty one on top of its published version.
+    fn patch_target(&self, entry: &ContributionEntry) -> Result<Option<(DraftLayout, DraftHead)>> {
+        if let Some(layout) = &entry.contribution.layout {
+            return Ok(self.queue.decoded::<DraftHead>(entry.number.0)?.map(|head| (layout.clone(), head)));
+        }
+        if entry.contribution.state != ContributionStatus::Published {
+            return Ok(None);
+        }
+        let layout = DraftLayout { base: self.published_version(entry)?, ..DraftLayout::default() };
+        let Some(base) = self.base(entry, &layout)? else { return Ok(None) };
+        // A reference may already name a new element as the target of an attack.
+        if base.may_have(&[SearchTerm::Type(ElementKind::Reference.key().to_owned())])? {
+            return Ok(None);
+        }
+        Ok(base.profile()?.map(|profile| (layout, DraftHead::of_base(base.units(), &profile))))
+    }
+
+    fn mark_addition(
+        &self,
+        layout: DraftLayout,
+        mut head: DraftHead,
+        base: Option<VerifiedView>,
+        addition: &ElementAddition,
+    ) -> Option<DraftPatch> {
+        let sent = SplitEvent::of(&addition.change)?;
+        let sent = Vec::from_iter(sent.members.iter().map(|member| (member.list, member.text)));
+        let document = intake::normalise(assemble(&head, base, &[], &sent)?, None).ok()?.document;
+        let part = self.mark_part(&head, &document)?;
+        let uuids: HashSet<ObjectUuid> = addition.uuids.iter().copied().collect();
+        let SplitEvent { title, mut members, .. } = SplitEvent::of(&document)?;
+        members.retain(|member| member.uuid.is_some_and(|uuid| uuids.contains(&uuid)));
+        let chunks = head.append(&members, part.view.units())?;
+        if members.len() != uuids.len() || head.fields > FIELDS_MAX {
+            return None;
+        }
+        head.profile = codec::encode(&part.profile);
+        let added_bytes = members.iter().map(|member| member.text.len() as u64).sum();
+        Some(DraftPatch { part, document, title, layout, head, chunks, added_bytes })
+    }
+}

@@ -1,0 +1,48 @@
+//! What must be known about a whole draft to serve only a part of it.
+
+use cresset_policy::MarkingClass;
+use cresset_policy::detectors::{DETECTORS_VERSION, Detectors};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::{codec, domain};
+use minicbor::{Decode, Encode};
+
+use super::summary::CatalogSummary;
+
+/// The markings of a draft, without its content.
+///
+/// Only restricted units, whose marking differs from the object's, restrict other units. A part that contains them all is therefore
+/// marked like the whole if it has the same restrictions, which [`Self::with_part`] checks.
+#[derive(Clone, Debug, Encode, Decode)]
+pub struct DraftProfile {
+    /// Policy is asked about every class, because its decision about one can affect the whole object.
+    #[n(0)]
+    pub(crate) classes: Vec<MarkingClass>,
+    /// A digest of the object's marking, those of its restricted units, and the settings that produced them.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    restrictions: [u8; 32],
+}
+
+impl DraftProfile {
+    pub(crate) fn new(
+        detectors: &Detectors,
+        summary: CatalogSummary,
+        marking: &Marking,
+        mut restricted: Vec<Marking>,
+    ) -> Self {
+        restricted.sort_unstable();
+        let settings = format!("{} {DETECTORS_VERSION} {:?}", env!("CARGO_PKG_VERSION"), detectors.internal);
+        let container = summary.classes.get(summary.container);
+        let encoded = codec::encode(&(settings, summary.kind, container, marking, restricted));
+        Self { classes: summary.classes, restrictions: domain::NATIVE.digest(&[encoded.as_slice()]) }
+    }
+
+    /// Adds the classes of a part, which may have new units. `None` if its restrictions differ, so that the whole must be marked.
+    pub fn with_part(mut self, part: Self) -> Option<Self> {
+        for class in part.classes {
+            if !self.classes.contains(&class) {
+                self.classes.push(class);
+            }
+        }
+        (self.restrictions == part.restrictions).then_some(self)
+    }
+}
