@@ -74,7 +74,8 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
     let work = async move {
         let name = upload.name()?;
         let unpublished_change = move |reader: &EventReader<'_>| {
-            let subject = begin_edit_in_portions(reader, name)?;
+            // The caller must see the event, but needs none of its elements.
+            let subject = begin_edit_in_portions(&reader.matching(Vec::new()), name)?;
             let is_shared =
                 matches!(subject.entry.contribution.state, ContributionStatus::Published | ContributionStatus::OnHold);
             let event = subject.entry.contribution.event;
@@ -150,7 +151,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
         let name = upload.name()?;
         let delete_draft = move |reader: &EventReader<'_>| {
             let contributions = reader.contributions();
-            let subject = own_event(reader, name)?;
+            let subject = own_event(&reader.matching(Vec::new()), name)?;
             let event = subject.entry.contribution.event;
             if subject.entry.contribution.state == ContributionStatus::OnHold {
                 contributions.cancel_hold(&subject.entry.contribution)?;
