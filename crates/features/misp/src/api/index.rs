@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
@@ -53,6 +54,8 @@ struct EventIndexBuilder<'a> {
     index: EventIndexPage,
     /// The top rows so far in the requested order, keyed by sort key and arrival.
     sorted: BTreeMap<(SortKey, usize), BufferedIndexRow>,
+    /// The entry that was read last, for the next step that needs it.
+    last_line: Option<(ObjectUuid, IndexEntry)>,
 }
 
 impl AsRef<str> for EventIndexPage {
@@ -67,23 +70,46 @@ impl IndexRequest {
         let criteria = &self.criteria;
         let index = EventIndexPage { body: "[".to_owned(), count: 0 };
         let fetches = if self.is_pull { reader.fetches()? } else { LastFetches::default() };
-        let mut builder = EventIndexBuilder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
+        let mut builder = EventIndexBuilder {
+            reader,
+            request: self,
+            drafts,
+            fetches,
+            index,
+            sorted: BTreeMap::new(),
+            last_line: None,
+        };
         // Drafts and tombstones are matched only against their index entries.
         let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
         for line in drafts.lines.values().filter(|line| is_requested(line)) {
             builder.add(IndexRow::Line(line))?;
         }
         let mut retired = BTreeSet::new();
-        for handle in reader.scan(&reader.query_for(criteria)?) {
-            let handle = handle?;
-            match reader.visibility(&handle)? {
-                Visibility::Visible(_) if builder.is_requested(&handle)? => {
-                    builder.add(IndexRow::Published(&handle))?
+        for handles in reader.scan_batches(&reader.query_for(criteria)?) {
+            let mut handles = handles?;
+            // A server that pulls also needs the hidden events.
+            handles.retain(|handle| self.is_pull || builder.is_candidate(handle));
+            let needs_lines = !self.is_pull && builder.needs_lines(handles.len());
+            let mut visit = |handle: &ObjectHandle, line: Option<IndexEntry>| -> Result<()> {
+                let is_visible = line.is_some()
+                    || match reader.visibility(handle)? {
+                        Visibility::Visible(_) => true,
+                        Visibility::Hidden if self.is_pull && reader.was_visible(handle)? => {
+                            retired.insert(handle.object.uuid);
+                            false
+                        }
+                        _ => false,
+                    };
+                builder.last_line = line.map(|line| (handle.object.uuid, line));
+                if is_visible && builder.is_requested(handle)? {
+                    builder.add(IndexRow::Published(handle))?;
                 }
-                Visibility::Hidden if self.is_pull && reader.was_visible(&handle)? => {
-                    retired.extend([handle.object.uuid])
-                }
-                _ => {}
+                Ok(())
+            };
+            if needs_lines {
+                let _ = reader.batch_lines(&handles, |handle, line| visit(handle, line).map(ControlFlow::Continue))?;
+            } else {
+                handles.iter().try_for_each(|handle| visit(handle, None))?;
             }
         }
         // The scan has no withdrawn events, and may have skipped hidden ones.
@@ -103,16 +129,39 @@ impl IndexRequest {
 }
 
 impl EventIndexBuilder<'_> {
-    /// Whether a visible event matches the request. Its index entry and content are read only if a filter needs them.
-    fn is_requested(&self, handle: &ObjectHandle) -> Result<bool> {
-        let reader = self.reader;
+    /// Whether an event passes the filters that need only its handle.
+    fn is_candidate(&self, handle: &ObjectHandle) -> bool {
+        !self.drafts.lines.contains_key(&handle.object.uuid)
+            && self.request.criteria.accept_published(handle.object.version, handle.stored)
+    }
+
+    /// Whether the entries of all the next `count` candidates will be read, so that they can be read together.
+    fn needs_lines(&self, count: usize) -> bool {
         let criteria = &self.request.criteria;
+        let is_plain = !self.request.is_minimal && criteria.order.is_none() && !criteria.asks_for_content();
+        let is_on_page = criteria.page.holds(self.index.count) && criteria.page.holds(self.index.count + count);
+        criteria.asks_for_event_fields() || (is_plain && is_on_page)
+    }
+
+    /// Whether a visible event matches the request. Its index entry and content are read only if a filter needs them.
+    fn is_requested(&mut self, handle: &ObjectHandle) -> Result<bool> {
+        let criteria = &self.request.criteria;
+        if !self.is_candidate(handle) {
+            return Ok(false);
+        }
+        if criteria.asks_for_event_fields() {
+            let Some(line) = self.take_line(handle)?.filter(|line| criteria.may_hold(line)) else { return Ok(false) };
+            self.last_line = Some((handle.object.uuid, line));
+        }
         let is_found = |event: &EventView| event.readable().any(|portion| criteria.accept_event(&portion));
-        Ok(!self.drafts.lines.contains_key(&handle.object.uuid)
-            && criteria.accept_published(handle.object.version, handle.stored)
-            && (!criteria.asks_for_event_fields()
-                || reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line)))
-            && (!criteria.asks_for_content() || reader.content(handle)?.is_some_and(|event| is_found(&event))))
+        Ok(!criteria.asks_for_content() || self.reader.content(handle)?.is_some_and(|event| is_found(&event)))
+    }
+
+    fn take_line(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
+        match self.last_line.take().filter(|(uuid, _)| *uuid == handle.object.uuid) {
+            Some((_, line)) => Ok(Some(line)),
+            None => Ok(self.reader.index_line(handle)?),
+        }
     }
 
     fn add(&mut self, row: IndexRow<'_>) -> Result<()> {
@@ -128,7 +177,7 @@ impl EventIndexBuilder<'_> {
             IndexRow::Published(handle) => {
                 let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
                     Some(key) => Some(key),
-                    None => self.reader.index_line(handle)?.as_ref().map(by_line),
+                    None => self.take_line(handle)?.as_ref().map(by_line),
                 };
                 (key, BufferedIndexRow::Published(handle.object.uuid))
             }
@@ -163,7 +212,7 @@ impl EventIndexBuilder<'_> {
             IndexRow::Published(handle) => {
                 let line = match self.request.is_minimal {
                     true => self.reader.minimal_line(handle)?,
-                    false => self.reader.index_line(handle)?,
+                    false => self.take_line(handle)?,
                 };
                 let Some(mut line) = line else { return Ok(false) };
                 if let Some(status) = self.drafts.overtaken.get(&handle.object.uuid) {

@@ -36,7 +36,7 @@ impl Extract for IndexExtract {
     }
 }
 
-impl EventReader<'_> {
+impl<'a> EventReader<'a> {
     /// Visits the index entry of each visible event that may match `selection`, in UUID order.
     pub(crate) fn index(
         &self,
@@ -54,19 +54,41 @@ impl EventReader<'_> {
         query: &Query,
         mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
-        let mut scan = self.scan(query).fuse().peekable();
-        while scan.peek().is_some() {
-            let handles = scan.by_ref().take(BATCH).collect::<Result<Vec<_>, StoreError>>()?;
-            let events = handles.iter().filter(|handle| !is_converted(handle));
-            self.events.ids.register(&Vec::from_iter(events.map(|handle| handle.object.uuid)));
-            for (handle, found) in handles.iter().zip(self.objects.extracts::<IndexExtract>(&handles)?) {
-                let line = found?.map_or(Ok(None), |found| self.line_of(handle, found))?;
-                if visit(handle, line)?.is_break() {
-                    return Ok(());
-                }
+        for handles in self.scan_batches(query) {
+            if self.batch_lines::<E>(&handles?, &mut visit)?.is_break() {
+                break;
             }
         }
         Ok(())
+    }
+
+    /// [`Self::scan`] in batches for [`Self::batch_lines`].
+    pub(crate) fn scan_batches(
+        &self,
+        query: &Query,
+    ) -> impl Iterator<Item = Result<Vec<ObjectHandle>, StoreError>> + use<'_, 'a> {
+        let mut scan = self.scan(query).fuse();
+        std::iter::from_fn(move || {
+            let handles = scan.by_ref().take(BATCH).collect::<Result<Vec<_>, StoreError>>();
+            Some(handles).filter(|handles| !handles.as_ref().is_ok_and(Vec::is_empty))
+        })
+    }
+
+    /// Visits each of some events with its [`Self::index_line`], with a few reads of the store for all.
+    pub(crate) fn batch_lines<E: From<StoreError>>(
+        &self,
+        handles: &[ObjectHandle],
+        mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
+    ) -> Result<ControlFlow<()>, E> {
+        let events = handles.iter().filter(|handle| !is_converted(handle));
+        self.events.ids.register(&Vec::from_iter(events.map(|handle| handle.object.uuid)));
+        for (handle, found) in handles.iter().zip(self.objects.extracts::<IndexExtract>(handles)?) {
+            let line = found?.map_or(Ok(None), |found| self.line_of(handle, found))?;
+            if visit(handle, line)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
     /// The event's entry in `/events/index`, with local tags; `None` if the event is hidden or unreadable.
