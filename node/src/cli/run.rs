@@ -224,6 +224,8 @@ async fn live(
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
+    let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
+    let extracting = features.context.access.clone().follow_extracts(extractors);
     role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
@@ -238,8 +240,6 @@ async fn live(
     }
     let evicting = features.context.access.clone().evict_removed();
     servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
-    let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
-    let extracting = features.context.access.clone().follow_extracts(extractors);
     servers.spawn(stop.clone().run_until_cancelled_owned(extracting).map(|_| Ok(())));
     let discarding =
         features.context.submissions.clone().discard_erased(features.context.access.follower("submissions"));

@@ -48,12 +48,17 @@ struct PendingVersion {
 
 impl AccessService {
     /// Keeps the extracts up to date, whenever publishing and ingest leave time for it. Runs in the writer until dropped.
-    pub async fn follow_extracts(self: Arc<Self>, extractors: Vec<Extractor>) {
-        loop {
-            if let Err(error) = self.follow_until_error(&extractors).await {
-                tracing::warn!(%error, "cannot store extracts: lists and reports are slower meanwhile; trying again");
+    pub fn follow_extracts(self: Arc<Self>, extractors: Vec<Extractor>) -> impl Future<Output = ()> + Send {
+        // Known before the task first runs, or a starting hub would report that it has caught up.
+        let position = block_in_place(|| self.extract_follower(&extractors).position());
+        *self.catalog.extracted.lock() = Some(position.ok().flatten().unwrap_or(Cursor::START));
+        async move {
+            loop {
+                if let Err(error) = self.follow_until_error(&extractors).await {
+                    tracing::warn!(%error, "cannot store extracts: lists and reports are slower meanwhile; trying again");
+                }
+                tokio::time::sleep(ERROR_PAUSE).await;
             }
-            tokio::time::sleep(ERROR_PAUSE).await;
         }
     }
 
@@ -84,13 +89,16 @@ impl AccessService {
         }
     }
 
+    /// A new extract or revision changes the name, and so starts from the first change.
+    fn extract_follower(&self, extractors: &[Extractor]) -> Follower {
+        let name = Vec::from_iter(extractors.iter().map(|it| format!("{}.{}", it.kind as u8, it.revision))).join("-");
+        Follower::with_key(self.catalog.clone(), &format!("{EXTRACT_CURSORS}{name}"))
+    }
+
     /// Handles the next changes, and returns whether there are more.
     fn extract_step(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
-        // A new extract or revision changes the name, and so starts from the first change.
-        let name = Vec::from_iter(extractors.iter().map(|it| format!("{}.{}", it.kind as u8, it.revision))).join("-");
-        let follower = Follower::with_key(self.catalog.clone(), &format!("{EXTRACT_CURSORS}{name}"));
+        let follower = self.extract_follower(extractors);
         let after = follower.position()?.unwrap_or(Cursor::START);
-        *self.catalog.extracted.lock() = Some(after);
         let mut page = self.catalog.feed(after, STEP_CHANGES).next_page()?;
         if page.next == after {
             return Ok(false);
