@@ -1,4 +1,4 @@
-//! Daily counts for the situation page. They need some 40 bytes of memory for each object, a tenth of what reports need.
+//! Daily counts for the situation page. They need 24 bytes of memory for each object, a tenth of what reports need.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,15 @@ use super::viewers::Tally;
 
 /// What the objects of a [`DailyCount`] share.
 type CountKey = (u64, Option<HubId>, &'static str, Tlp, Pap, Sectors);
+/// A UUID as numbers, which sort faster than bytes.
+type UuidKey = (u64, u64);
+
+/// What an object has added to a count, to subtract it when the object changes.
+#[derive(Clone, Copy)]
+struct Contribution {
+    position: u32,
+    indicators: u32,
+}
 
 /// The daily counts that one kind of viewer may see.
 pub struct DailySnapshot {
@@ -30,8 +39,10 @@ pub struct DailySnapshot {
 pub(super) struct DailyTally {
     counts: Vec<DailyCount>,
     positions: BTreeMap<CountKey, u32>,
-    /// For each UUID, the position of its count and the number of its indicators, to subtract them when it changes.
-    objects: BTreeMap<u128, (u32, u32)>,
+    /// The objects of the last scan, sorted. A map would need half as much memory again.
+    scanned: Vec<(UuidKey, Contribution)>,
+    /// The objects that were read one by one, which override those of the scan. `None` for one that does not count.
+    changed: BTreeMap<UuidKey, Option<Contribution>>,
     /// It expires after a day, so old days do not pile up.
     checkpoint: Option<ReadCheckpoint>,
 }
@@ -47,20 +58,17 @@ impl Tally for DailyTally {
         let formats = context.access.formats();
         let changed = match changed {
             Some(changed) => Vec::from_iter(changed),
-            None => {
-                *self = Self::default();
-                reader.scan_extracts::<ActivityExtract>(since, |object, rows| {
-                    self.add(&Arrival::scanned(object), &rows, formats);
-                })?
-            }
+            None => self.scan(reader, since, formats)?,
         };
         for uuid in changed.iter().take_while(|_| !reader.is_cancelled()) {
-            self.remove(uuid);
+            self.subtract(key_of(uuid));
+            let mut added = None;
             if let Some((handle, time)) = newest(reader, uuid)?.filter(|(it, time)| !it.is_withdrawn && *time >= since)
                 && let Some(found) = reader.extract::<ActivityExtract>(&handle)?
             {
-                self.add(&Arrival::of(&handle, &found.grant, time), &found.rows, formats);
+                added = self.add(&Arrival::of(&handle, &found.grant, time), &found.rows, formats);
             }
+            self.changed.insert(key_of(uuid), added);
         }
         if reader.is_cancelled() {
             return Ok(None);
@@ -77,9 +85,27 @@ impl Tally for DailyTally {
 }
 
 impl DailyTally {
-    fn add(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) {
-        let Some((label, hub)) = arrival.label_and_hub(rows) else { return };
-        let Ok(format) = formats.get(arrival.media_type).map(|format| format.name()) else { return };
+    /// Starts again with most objects, and returns those that have to be read one by one.
+    fn scan(
+        &mut self,
+        reader: &Reader<'_>,
+        since: UnixSeconds,
+        formats: &Formats,
+    ) -> Result<Vec<ObjectUuid>, ServiceError> {
+        let mut scanned = std::mem::take(self).scanned;
+        scanned.clear();
+        let rest = reader.scan_extracts::<ActivityExtract>(since, |object, rows| {
+            let added = self.add(&Arrival::scanned(object), &rows, formats);
+            scanned.extend(added.map(|added| (key_of(&object.uuid), added)));
+        })?;
+        scanned.sort_unstable_by_key(|(key, _)| *key);
+        self.scanned = scanned;
+        Ok(rest)
+    }
+
+    fn add(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) -> Option<Contribution> {
+        let (label, hub) = arrival.label_and_hub(rows)?;
+        let format = formats.get(arrival.media_type).ok()?.name();
         let mut pap = label.pap;
         let mut sectors = Sectors::default();
         let mut indicators = 0;
@@ -98,19 +124,24 @@ impl DailyTally {
             self.counts.push(DailyCount { day, hub, format, tlp: label.tlp, pap, sectors, objects: 0, indicators: 0 });
             self.counts.len() as u32 - 1
         });
-        if let Some(count) = self.counts.get_mut(position as usize) {
-            count.objects += 1;
-            count.indicators += u64::from(indicators);
-        }
-        self.objects.insert(u128::from_be_bytes(arrival.uuid.0), (position, indicators));
+        let count = self.counts.get_mut(position as usize)?;
+        count.objects += 1;
+        count.indicators += u64::from(indicators);
+        Some(Contribution { position, indicators })
     }
 
-    fn remove(&mut self, uuid: &ObjectUuid) {
-        if let Some((position, indicators)) = self.objects.remove(&u128::from_be_bytes(uuid.0))
+    fn subtract(&mut self, key: UuidKey) {
+        let at = self.scanned.binary_search_by_key(&key, |(key, _)| *key).ok();
+        let scanned = at.and_then(|at| self.scanned.get(at)).map(|(_, added)| *added);
+        if let Some(Contribution { position, indicators }) = self.changed.get(&key).copied().unwrap_or(scanned)
             && let Some(count) = self.counts.get_mut(position as usize)
         {
             count.objects -= 1;
             count.indicators -= u64::from(indicators);
         }
     }
+}
+
+fn key_of(uuid: &ObjectUuid) -> UuidKey {
+    uuid::Uuid::from_bytes(uuid.0).as_u64_pair()
 }

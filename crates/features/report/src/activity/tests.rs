@@ -68,6 +68,8 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     bench.publish(1, "Grid", &["tlp:green", "misp-galaxy:sector=\"Electric\""], vec![seen, domain("two")]).await;
     bench.hub.hub.pass(8 * DAY_S);
     bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
+    let extractors = [Extractor::of::<extract::ActivityExtract>()];
+    tokio::task::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
 
     let grid = bench.contributor("Grid").await;
     let hospital = bench.contributor("Hospital").await;
