@@ -13,7 +13,7 @@ use crate::benign::Guard;
 use crate::indicator::{Indicator, indicators, observables_of};
 use crate::labelling::narrowest_tlp;
 use crate::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
-use crate::observable::{Observable, plain_value};
+use crate::observable::{DomainName, Observable, plain_value};
 use crate::warninglist::WarningLists;
 
 pub use self::{BlockListEntry as Entry, BlockListForm as Form, BlockListSyntax as Syntax, BlockListValue as Value}; // former names
@@ -94,7 +94,11 @@ impl BlockListForm {
     pub fn is_benign(self, text: &str, guard: &Guard) -> bool {
         let reason = match self.rule_type().filter(|_| self.kind() == "other") {
             Some(name) => guard.check_typed(name, text, &observables_of(name, MispSchema::type_named(name), text)),
-            None => guard.check(&Observable::read(text)),
+            None => {
+                // The general parser tries names last, which costs more than the check itself.
+                let domain = if self.kind() == "domain" { DomainName::new(text) } else { None };
+                guard.check(&domain.map_or_else(|| Observable::read(text), Observable::Domain))
+            }
         };
         reason.is_some()
     }

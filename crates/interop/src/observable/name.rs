@@ -22,7 +22,8 @@ impl DomainName {
         Self::new(&dns_form(text)?)
     }
 
-    fn new(ascii: &str) -> Option<Self> {
+    /// Accepts only the canonical spelling.
+    pub(crate) fn new(ascii: &str) -> Option<Self> {
         let name = ascii.strip_suffix('.').unwrap_or(ascii);
         let is_label = |label: &str| {
             (1..=LABEL_BYTES_MAX).contains(&label.len())
