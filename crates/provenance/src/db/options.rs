@@ -78,6 +78,8 @@ fn common(options: &StoreOptions) -> Options {
     db.set_db_write_buffer_size(options.memtable_bytes);
     db.set_max_total_wal_size(options.memtable_bytes as u64 * 2);
     db.set_max_open_files(options.open_files);
+    // Without a size, RocksDB's diagnostic log rotates only at a start, and each erasure adds over 100 KiB to it.
+    db.set_max_log_file_size(2 << 20);
     db.set_keep_log_file_num(2);
     db
 }

@@ -88,7 +88,9 @@ impl LastEdition {
         // Without any label, other hubs would lose the feed. With a wider one, a lost footer would release it.
         let earlier = self.label.filter(|_| !edition.has_label)?;
         let is_lost = label.is_none_or(|label| label < earlier && self.file.is_none_or(|file| file.has_label));
-        is_lost.then(|| format!("it states no label, and the last edition is {}", earlier.label()))
+        is_lost.then(|| {
+            format!("it states no label, and the last edition is {}, so check the label that you set", earlier.label())
+        })
     }
 }
 
