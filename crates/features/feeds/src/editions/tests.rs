@@ -19,7 +19,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::startup::fixture::replicate_since;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::block_in_place;
@@ -176,7 +176,11 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
     for (edition, blocked) in churn.chain([(30..80, 30..40)]) {
         let object = bench.publish(edition).await;
         block_in_place(|| replicate_since(origin, &peer, next_leaf));
-        next_leaf = object.views[0].leaf.index.unwrap() + 1;
+        // The record of a destruction names the edition's leaf.
+        let end = object.views[0].leaf.index.unwrap() + 1;
+        let entries = origin.store.logs.entries(&origin.log.id, next_leaf..end).unwrap();
+        peer.store.logs.commit_mirror(&origin.log.id, LeafIndex(next_leaf), &entries, None, &[]).unwrap();
+        next_leaf = end;
         block_in_place(|| lists.prune_changed_feeds(&HashSet::new())).unwrap();
 
         let request = Request::get("/feeds/blocklist/text").header(AUTHORIZATION, &bench.key);
@@ -202,11 +206,11 @@ async fn each_organisation_has_its_own_names() {
     let target = "/feeds/lists/c2?label=green&pap=green";
     bench.publish(0..4).await;
     for (organisation, numbers, kept) in [("Grid", 4..8, 0), ("Bank", 8..12, 0), ("Bank", 8..11, 3)] {
-        let key = bench.hub.account_of(organisation, AccountKind::Constituent, &[TestPermission::Publishes]);
+        let key = bench.hub.account_of(organisation, AccountKind::Organisation, &[TestPermission::Publishes]);
         let receipt = bench.hub.post(&key, target, "text/plain", list(numbers)).await.json();
         assert_eq!((&receipt["state"], &receipt["kept"]), (&json!("published"), &json!(kept)), "{receipt}");
     }
-    let contributor = bench.hub.account_of("Bank", AccountKind::Constituent, &[TestPermission::Contributes]);
+    let contributor = bench.hub.account_of("Clinic", AccountKind::Constituent, &[TestPermission::Contributes]);
     assert_eq!(bench.hub.post(&contributor, target, "text/plain", list(8..20)).await.status, StatusCode::FORBIDDEN);
     assert_eq!(bench.blocked().await, values(0..11));
 }
