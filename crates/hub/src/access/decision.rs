@@ -171,7 +171,7 @@ impl ReadGrant {
     }
 
     /// Whether the visible parts may identify victims, and so need asset filtering. Always true for a victim notification.
-    pub fn may_show_victims(&self) -> bool {
+    pub(super) fn may_show_victims(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
         self.profile.kind == ObjectKind::VictimNotification
             || classes.any(|(class, shown)| shown.is_some() && is_personal(class))

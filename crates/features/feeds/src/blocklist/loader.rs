@@ -69,27 +69,6 @@ impl ViewRefreshInputs<'_> {
         Ok((part, disputed))
     }
 
-    /// An object's current version with the sightings that count for the reader's organisation; `None` if it is not visible.
-    pub(super) fn current_part(&self, uuid: &ObjectUuid) -> Result<Option<BlockListObject>, StoreError> {
-        let Some(handle) = self.reader.current(uuid)? else { return Ok(None) };
-        let Some(table) = self.tables.get(self.reader, &handle)? else { return Ok(None) };
-        let (mut part, mut disputed) = self.part(&handle, table)?;
-        let mut sighted: BTreeMap<usize, IndicatorReport> = part.sighted.iter().copied().collect();
-        sighted.extend(disputed.remove(&self.reader.principal().organisation).unwrap_or_default());
-        part.sighted = sighted.into_iter().collect();
-        Ok(Some(part))
-    }
-
-    /// Whether other assets than the reader's could show more of an object's values.
-    pub(super) fn depends_on_assets(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        if self.reader.principal().assets.is_none() {
-            return Ok(false);
-        }
-        let unfiltered = self.reader.clone().ignoring_assets();
-        Ok(unfiltered.visibility(handle)?.grant().is_some_and(|grant| grant.may_show_victims())
-            && self.tables.get(&unfiltered, handle)?.is_some_and(|table| !table.rows.is_empty()))
-    }
-
     /// Applies the guard and the growth limits.
     pub(super) fn settle(&self, parts: &mut BTreeMap<ObjectUuid, BlockListObject>) -> Result<(), StoreError> {
         let mut by_source = BTreeMap::<HubId, Vec<&mut BlockListObject>>::new();

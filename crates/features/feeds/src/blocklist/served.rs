@@ -11,7 +11,6 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::filter::{BlockListFilter, ValueKey};
 use super::list::MergedBlockList;
-use super::part::ListingStatus;
 use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 use super::view::BlockListView;
 
@@ -134,8 +133,8 @@ fn affected_values<'a>(
     organisation: &ObjectUuid,
     filter: &BlockListFilter,
 ) -> BTreeMap<ValueKey<'a>, Reports<'a>> {
-    let disputes = view.overlays.disputes_of(organisation);
-    let own_parts = view.overlays.parts_of(organisation);
+    let mut values = BTreeMap::new();
+    let Some(disputes) = view.overlays.disputes_of(organisation) else { return values };
     let key_of = |it: &Candidate<'a, usize>| filter.concerns(it.row.form).then(|| filter.key(&it.part.table, it.row));
     let shared_row = |object: &ObjectUuid, at: usize| Candidate::new(at, view.parts.get(object)?, at);
     let reports_of = |value: &Candidate<'a, usize>| {
@@ -143,31 +142,18 @@ fn affected_values<'a>(
         let rows = rows.iter().filter_map(|(object, at)| shared_row(object, *at));
         let mut reports = Reports::default();
         for shared in rows.filter(|it| key_of(it) == key_of(value)) {
-            let object = &shared.part.table.object.uuid;
+            let disputed = disputes.get(&shared.part.table.object.uuid).and_then(|rows| rows.get(&shared.source));
+            let mut own = shared;
+            own.report = disputed.copied().unwrap_or(shared.report);
             reports.shared.push(shared);
-            if own_parts.is_none_or(|parts| !parts.contains_key(object)) {
-                let mut own = shared;
-                own.report =
-                    disputes.and_then(|all| all.get(object)?.get(&shared.source)).copied().unwrap_or(shared.report);
-                reports.own.push(own);
-            }
+            reports.own.push(own);
         }
         reports
     };
-    let mut values = BTreeMap::new();
-    for (object, rows) in disputes.into_iter().flatten() {
+    for (object, rows) in disputes {
         for disputed in rows.keys().filter_map(|at| shared_row(object, *at)) {
             let Some(key) = key_of(&disputed) else { continue };
             values.entry(key).or_insert_with(|| reports_of(&disputed));
-        }
-    }
-    for (object, part) in own_parts.into_iter().flatten() {
-        // What the growth limit holds back for everybody does not pass through an overlay.
-        let held = view.parts.get(object).map(|it| it.standing).filter(|standing| *standing != ListingStatus::Listed);
-        for mut own in (0..part.table.rows.len()).filter_map(|at| Candidate::new(at, part, at)) {
-            let Some(key) = key_of(&own) else { continue };
-            own.standing = held.unwrap_or(own.standing);
-            values.entry(key).or_insert_with(|| reports_of(&own)).own.push(own);
         }
     }
     values

@@ -92,7 +92,6 @@ impl BlockLists {
         }
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
         let shared = self.cache.list(key, now, || MergedBlockList::new(view.parts.values(), filter, &guard, now));
-        view.overlays.refresh_assets(&ViewRefreshInputs { reader, ..inputs }, &view.parts)?;
         let list = ServedBlockList::new(shared, view, &reader.principal().organisation, &guard, now);
         if list.len > 0 {
             self.mark_in_use(now)?;

@@ -65,7 +65,7 @@ pub(super) struct Candidate<'a, S> {
     pub(super) part: &'a BlockListObject,
     pub(super) row: &'a BlockValueRow,
     pub(super) report: IndicatorReport,
-    pub(super) standing: ListingStatus,
+    standing: ListingStatus,
     is_benign: bool,
 }
 

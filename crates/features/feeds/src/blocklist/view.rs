@@ -64,7 +64,7 @@ impl BlockListView {
             let handles = changed.iter().filter_map(|uuid| reader.current(uuid).transpose());
             is_changed |= self.reload(inputs, handles, changed.clone())?;
         } else {
-            let known = self.parts.keys().chain(self.overlays.asset_dependent()).copied().collect();
+            let known = self.parts.keys().copied().collect();
             self.complete_since = 0;
             self.reload(inputs, reader.scan(&Query::default()), known)?;
             is_changed = true;
@@ -78,7 +78,7 @@ impl BlockListView {
 
     /// Drops an object's values from memory. The next refresh reloads the object if it still exists.
     pub(super) fn forget(&mut self, object: &ObjectUuid) {
-        if self.discard(object) {
+        if self.remove(object).is_some() {
             self.forgotten.insert(*object);
         }
     }
@@ -87,7 +87,7 @@ impl BlockListView {
         self.index.get_or_init(|| ValueIndex::new(self.parts.values()))
     }
 
-    /// Loads `handles`, and discards the objects in `outdated` that are not among them. Returns whether the view may have changed.
+    /// Loads `handles`, and removes the objects in `outdated` that are not among them. Returns whether the view may have changed.
     fn reload(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
@@ -111,7 +111,7 @@ impl BlockListView {
             })?;
         }
         for uuid in &outdated {
-            is_changed |= self.discard(uuid);
+            is_changed |= self.remove(uuid).is_some();
         }
         Ok(is_changed)
     }
@@ -124,7 +124,6 @@ impl BlockListView {
         table: Option<Arc<BlockValueTable>>,
     ) -> Result<bool, StoreError> {
         let uuid = &handle.object.uuid;
-        self.overlays.set_asset_dependent(uuid, inputs.depends_on_assets(handle)?);
         let old = self.remove(uuid);
         let Some(table) = table else { return Ok(old.is_some()) };
         let (mut new, disputed) = inputs.part(handle, table)?;
@@ -136,13 +135,6 @@ impl BlockListView {
             self.trim(VALUES_MAX / 10 * 9);
         }
         Ok(true)
-    }
-
-    /// Removes an object from the view and all overlays. Returns whether any of them may have had it.
-    fn discard(&mut self, uuid: &ObjectUuid) -> bool {
-        let was_in_overlays = self.overlays.depends_on_assets(uuid);
-        self.overlays.set_asset_dependent(uuid, false);
-        self.remove(uuid).is_some() || was_in_overlays
     }
 
     fn remove(&mut self, uuid: &ObjectUuid) -> Option<BlockListObject> {
@@ -159,7 +151,7 @@ impl BlockListView {
             if self.weight <= weight {
                 break;
             }
-            self.discard(&uuid);
+            self.remove(&uuid);
             self.complete_since = self.complete_since.max(stored + 1);
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::TestGateway;
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::access::{Principal, READERS_MAX, ReadLane};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -13,7 +13,7 @@ use cresset_policy::input::Sector;
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-use super::{GREEN, TEXT, attribute, event, event_of, mark_benign, uuid, withdraw};
+use super::{GREEN, TEXT, attribute, event, event_of, mark_benign, uuid};
 use crate::FeedsGateway;
 
 /// A hub with the keys of the constituents Grid, Bank and Port.
@@ -79,8 +79,10 @@ async fn a_dispute_changes_only_its_organisations_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn assets_show_a_notifications_values_only_to_their_owner() {
-    let (hub, feeds, keys) = start().await;
+async fn organisations_with_different_assets_share_a_list_without_victims() {
+    let (hub, feeds, _) = start().await;
+    let keys = ["Grid", "Bank", "Port"]
+        .map(|name| hub.account_of(name, AccountKind::Constituent, &[TestPermission::NeedToKnow]));
     hub.set_assets("Grid", &["203.0.113.0/28"]);
     hub.set_assets("Bank", &["203.0.113.16/28"]);
     hub.set_assets("Port", &["203.0.113.32/28"]);
@@ -93,14 +95,8 @@ async fn assets_show_a_notifications_values_only_to_their_owner() {
     });
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", GREEN)).await;
     hub.publish(INTELMQ_MEDIA_TYPE, batch.to_string()).await;
-    assert_eq!(lists(&hub, &keys, "").await, ["203.0.113.1\na", "203.0.113.17\na", "a"]);
-    assert_eq!(feeds.block_lists.cache.sizes(), (1, 1));
-    hub.set_assets("Port", &["203.0.113.0/24"]);
-    hub.set_assets("Grid", &["203.0.113.32/28"]);
-    mark_benign(&hub, "203.0.113.17");
-    assert_eq!(lists(&hub, &keys, "").await, ["a", "a", "203.0.113.1\na"]);
-    withdraw(&hub, 2);
     assert_eq!(lists(&hub, &keys, "").await, ["a"; 3]);
+    assert_eq!(feeds.block_lists.cache.sizes(), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
