@@ -109,6 +109,11 @@ impl StoredChange {
         time.first_chunk().copied().map_or(0, u64::from_be_bytes)
     }
 
+    /// Whether this entry added a copy that `record` has replaced. No entry is older than the copy that it added.
+    fn is_of_earlier_copy(&self, record: &ObjectRecord) -> bool {
+        matches!(self.kind(), Ok(ChangeKind::Stored)) && self.time() < record.stored.0
+    }
+
     fn object_key(&self) -> &[u8] {
         self.bytes.get(9..).unwrap_or_default()
     }
@@ -196,13 +201,14 @@ impl Catalog {
         Ok(Page { items, next, more })
     }
 
-    /// Loads each entry's object record. Skips a version that was moved to another leaf, because a later entry reports it.
+    /// Loads each entry's object record. Skips a version that was moved to another leaf or stored again by a repair, because a
+    /// later entry reports it.
     fn with_records(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
         let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
         let records = self.with_fork_statuses(records.collect::<Result<_>>()?)?;
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
-        let pairs = present.zip(records);
+        let pairs = present.zip(records).filter(|(entry, record)| !entry.is_of_earlier_copy(record));
         pairs.map(|(it, record)| Ok(Change { cursor: Cursor(it.number), kind: it.kind()?, record })).collect()
     }
 

@@ -387,6 +387,19 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
 }
 
 #[test]
+fn a_version_that_a_repair_stores_again_is_in_the_feed_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let repaired = put(&store, record(1, 1), &["one"]);
+    let intact = put(&store, record(2, 1), &["two"]);
+    put(&store, ObjectRecord { stored: UnixSeconds(9), ..record(1, 1) }, &["one"]);
+    assert_eq!(feed(&store), [(ChangeKind::Stored, intact), (ChangeKind::Stored, repaired)]);
+    let newest = store.catalog.changes_before(store.catalog.changes_head().unwrap(), 2).unwrap();
+    assert_eq!(Vec::from_iter(newest.items.iter().map(|change| change.record.object)), [repaired, intact]);
+    assert!(store.catalog.changes_before(newest.next, 2).unwrap().items.is_empty());
+}
+
+#[test]
 fn the_feed_is_read_from_any_position_within_a_run() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
