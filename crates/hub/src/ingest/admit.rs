@@ -88,7 +88,10 @@ impl IngestBatch<'_> {
             },
             decision => decision,
         };
-        let before = self.ingest.store.objects.object(&object.record.object)?.map(|record| record.standing);
+        let stored = self.ingest.store.objects.object(&object.record.object)?;
+        let is_outdated =
+            stored.as_ref().map_or(Ok(false), |record| withdrawal::is_outdated(&self.ingest.store, record))?;
+        let before = stored.map(|record| record.standing);
         // The object may arrive again after a repair; a person's earlier decision still applies.
         let decision = match (decision, before) {
             (_, Some(ObjectStatus::Dropped)) => {
@@ -111,6 +114,10 @@ impl IngestBatch<'_> {
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
         let (standing, outcome, disposition, held) = match decision {
+            // A repair must not serve a hidden version again. It is stored because a waiting patch may build on it.
+            AdmissionDecision::Admit | AdmissionDecision::Hold(..) if is_outdated => {
+                (ObjectStatus::Withdrawn, ReceiptOutcome::Admitted, IngestOutcome::Admitted, None)
+            }
             AdmissionDecision::Admit => {
                 (ObjectStatus::Admitted, ReceiptOutcome::Admitted, IngestOutcome::Admitted, None)
             }

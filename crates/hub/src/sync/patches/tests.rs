@@ -10,6 +10,7 @@ use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::roster::{RosterBody, VersionRange};
 use cresset_protocol::object::patch::PatchTarget;
 use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
@@ -164,6 +165,20 @@ async fn without_base_and_origin_the_earlier_version_is_hidden_until_a_whole_vie
 async fn a_stricter_patch_without_its_base_hides_the_earlier_version_at_once() {
     let pair = Pair::with_gap("PAP:RED").await;
     assert_eq!(pair.ee.log.store.catalog.object_records(&id(1)).unwrap().len(), 1);
+    assert!(served(&pair.ee).is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_does_not_serve_a_hidden_version_again() {
+    let pair = Pair::with_gap("PAP:RED").await;
+    let store = &pair.ee.log.store;
+    let copy = || store.catalog.object_records(&id(1)).unwrap().remove(0);
+    let hidden = copy();
+    // A repair queues the leaf of a lost copy like this.
+    let entry = InboxEntry::new(InboxWaitReason::Envelope);
+    store.queues.put_inbox(&[(hidden.object.log, hidden.object.index, entry)]).unwrap();
+    pair.relay();
+    until(|| copy().data_key != hidden.data_key).await;
     assert!(served(&pair.ee).is_none());
 }
 
