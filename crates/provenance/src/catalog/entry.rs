@@ -230,8 +230,18 @@ impl StoredEntry {
         decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
     }
 
-    fn put_unit_terms(&self, batch: &mut Batch<'_>, key: &Key) -> Result<()> {
-        self.unit_terms.as_ref().map_or(Ok(()), |terms| term_table::insert(batch, key, terms))
+    /// Adds the terms of the units to the term table. If that is full, returns an entry with all terms, to store in place of this one.
+    fn put_unit_terms(&self, batch: &mut Batch<'_>, key: &Key) -> Result<Option<Self>> {
+        let Some(unit_terms) = &self.unit_terms else { return Ok(None) };
+        if term_table::insert(batch, key, unit_terms)? {
+            return Ok(None);
+        }
+        let mut terms = Vec::from_iter(decode_terms(&self.terms).filter(|term| *term != IN_TABLE));
+        terms.extend(unit_terms.pairs.iter().map(|pair| pair.0));
+        terms.sort_unstable();
+        terms.dedup();
+        let details = self.details.clone();
+        Ok(Some(Self { terms: encode_terms(&terms), details, common: None, revision: self.revision, unit_terms: None }))
     }
 
     fn put_rows(&self, batch: &mut Batch<'_>, key: &Key, terms: &[u8]) {
@@ -253,6 +263,8 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -
         let runs = PostingRuns::new(entries.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
         runs.put(batch);
         for (key, entry) in entries {
+            let replacement = entry.put_unit_terms(batch, key)?;
+            let entry = replacement.as_ref().unwrap_or(entry);
             let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
             let id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
             // An entry that was queued across an upgrade lacks the terms that the upgrade added to stored entries.
@@ -266,7 +278,7 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -
     // Inserting in key order makes better use of the CPU cache.
     singles.sort_unstable_by_key(|(term, _)| *term);
     singles.into_iter().for_each(|(term, key)| batch.put(Cf::Index, posting(term, key.as_ref()), []));
-    entries.iter().try_for_each(|(key, entry)| entry.put_unit_terms(batch, key))
+    Ok(())
 }
 
 pub(crate) fn put_details(batch: &mut Batch<'_>, key: &Key, sealed: &[u8]) {
@@ -368,7 +380,7 @@ impl Catalog {
             batch.put_row(Cf::Object, &key, &record);
         }
         delete_postings(&mut batch, &key, &entry.terms)?;
-        entry.put_unit_terms(&mut batch, &key)?;
+        let entry = entry.put_unit_terms(&mut batch, &key)?.unwrap_or(entry);
         StoredEntry { details, ..entry }.put(&mut batch, &key);
         batch.commit_unsynced()
     }

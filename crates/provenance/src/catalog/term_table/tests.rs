@@ -1,4 +1,5 @@
 use super::rows::{PAGE, kind_prefix};
+use super::update::TABLE_SIZE_MAX;
 use crate::catalog::tests::{entry, find, open, reception, record};
 use crate::catalog::{CatalogEntry, Term, rebuild};
 use crate::objects::put_objects;
@@ -84,6 +85,21 @@ fn editions_with_churn_are_located_and_leave_nothing_behind() {
         assert!(postings == 604 && summaries < 20, "{postings} {summaries}");
     }
     erase(60);
+    assert_eq!(rows(&store), [0, 0]);
+}
+
+#[test]
+fn a_version_that_does_not_fit_the_table_is_found_and_erased() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let half = TABLE_SIZE_MAX as u64 / 2;
+    let second = Vec::from_iter(half..2 * half);
+    store.receive(vec![edition(&store, 1, &Vec::from_iter(0..half)), edition(&store, 2, &second)]).unwrap();
+    assert_eq!((locate(&store, 1, 7), locate(&store, 2, half)), (Some(vec![7]), None));
+    store.objects.erase_object(&record(1, 1).object).unwrap();
+    let first_of_second = half.to_string();
+    assert_eq!(["7", "tenth", first_of_second.as_str()].map(|value| find(&store, &[&[value]]).len()), [0, 1, 1]);
+    store.objects.erase_object(&record(1, 2).object).unwrap();
     assert_eq!(rows(&store), [0, 0]);
 }
 

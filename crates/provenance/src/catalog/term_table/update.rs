@@ -18,6 +18,8 @@ use crate::schema::{Cf, Key, range_end};
 const STRETCH_LENGTH_MIN: usize = 4;
 /// A new segment absorbs the one before it unless that has at least this many times its pages.
 const SEGMENT_RATIO: usize = 2;
+/// Maximum pairs and stretches of all versions together, because every change loads the whole table under the commit lock.
+pub(super) const TABLE_SIZE_MAX: usize = if cfg!(test) { 1 << 14 } else { 1 << 22 };
 const BATCH_BYTES: usize = 1 << 20;
 
 /// All rows of the table to which the version `object` belongs.
@@ -27,7 +29,9 @@ struct Table<'k> {
 }
 
 /// Adds a version, and the postings of the terms that the table did not have. The caller holds the commit lock.
-pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<()> {
+///
+/// Returns `false`, and writes nothing, if the version does not fit.
+pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<bool> {
     let mut table = Table::take(batch, object)?;
     let maps = table.slot_maps()?;
     let stored = table.pairs()?;
@@ -40,13 +44,18 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
 
     let placed = terms.pairs.iter().filter_map(|(term, position)| Some((*term, *slots.get(*position as usize)?)));
     let added = Vec::from_iter(placed.filter(|(_, slot)| used.get(*slot as usize) != Some(&true)));
+    let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
+    if stored.len() + stretches + added.len() > TABLE_SIZE_MAX {
+        table.keep_in(batch);
+        return Ok(false);
+    }
     let mut unposted = Vec::from_iter(added.iter().map(|pair| pair.0));
     retain_absent(&mut unposted, &stored);
     unposted.into_iter().for_each(|term| batch.put(Cf::Index, posting(term, object.as_ref()), []));
     table.add_segment(batch, added)?;
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
     table.finish(batch);
-    Ok(())
+    Ok(true)
 }
 
 /// Removes a version, and the pairs that no other version uses. Adds their terms to `unused`, and then takes out of `unused` every
