@@ -133,7 +133,7 @@ impl<'a> IndicatorAssessor<'a> {
         handle: Option<&ObjectHandle>,
         indicators: &[Indicator],
     ) -> Result<Vec<DetectionDecision>, StoreError> {
-        let sighted = handle.map(|handle| self.sightings.summaries(&self.reader, handle)).transpose()?;
+        let sighted = handle.map(|handle| self.sighted(handle)).transpose()?;
         let stored = handle.map_or(Ok(UnixSeconds(self.now)), |handle| self.reader.reported_at(handle))?;
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
@@ -177,6 +177,19 @@ impl<'a> IndicatorAssessor<'a> {
             bytes.extend([it.seen, it.false_positive, it.expired].into_iter().flat_map(u32::to_be_bytes));
         }
         Ok(digest(&bytes))
+    }
+
+    /// The sightings of an object's attributes. An object of which nothing is hidden is not opened for them.
+    fn sighted(&self, handle: &ObjectHandle) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
+        let all = self.sightings.summaries_for_all(&self.reader, handle)?;
+        if !all.is_empty() && !self.reader.visibility(handle)?.grant().is_some_and(|grant| grant.shows_all()) {
+            return self.sightings.summaries(&self.reader, handle);
+        }
+        let organisation = &self.reader.principal().organisation;
+        Ok(all
+            .into_iter()
+            .map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)))
+            .collect())
     }
 
     fn decision(&self, indicator: &Indicator, report: IndicatorReport, values: &[Box<str>]) -> DetectionDecision {

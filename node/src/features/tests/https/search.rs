@@ -317,6 +317,7 @@ async fn reading_part_of_a_large_event_gives_the_results_of_reading_all() {
             3 => with(attribute, "to_ids", false.into()),
             4 => with(attribute, "deleted", true.into()),
             5 => with(attribute, "first_seen", "2099-01-01T00:00:00Z".into()),
+            6 => with(attribute, "value", format!("host{n}.bad-actor.net").into()),
             _ => attribute,
         }
     };

@@ -3,7 +3,7 @@
 use cresset_interop::indicator::Indicator;
 use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent, SortKey, suricata_rules};
 use cresset_interop::misp::warninglist::WarningLists;
-use cresset_interop::observable::plain_value;
+use cresset_interop::observable::{Observable, plain_value};
 use cresset_interop::stix::{ConvertedResults, convert_attributes, convert_objects};
 use serde_json::Value;
 
@@ -69,8 +69,25 @@ pub(super) fn find<'e>(
 
 /// The lines of a block list.
 pub(super) fn lines(found: Vec<Indicator>) -> PortionMatches<'static> {
-    let line = |indicator: Indicator| (SortKey::default(), value_line(&indicator.type_name, &indicator.value));
+    let line = |indicator: Indicator| {
+        let text = if is_canonical(&indicator) {
+            Some(indicator.value + "\n")
+        } else {
+            value_line(&indicator.type_name, &indicator.value)
+        };
+        (SortKey::default(), text)
+    };
     PortionMatches { results: Box::new(found.into_iter().map(line)), shared: Vec::new() }
+}
+
+/// Whether a value is known to be written as it is exported, so that it need not be parsed a second time.
+fn is_canonical(indicator: &Indicator) -> bool {
+    match (indicator.type_name.as_str(), indicator.observables.as_slice()) {
+        ("domain" | "hostname", [parsed @ Observable::Domain(_)])
+        | ("ip-src" | "ip-dst", [parsed @ Observable::Address(_)])
+        | ("md5" | "sha1" | "sha256", [parsed @ Observable::Digest(_)]) => parsed.to_string() == indicator.value,
+        _ => false,
+    }
 }
 
 /// The rendered results, and the STIX objects that they share.
