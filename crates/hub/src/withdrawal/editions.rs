@@ -1,11 +1,12 @@
 //! Destroys the outdated editions of feeds. Their values are neither withdrawn nor suppressed.
 
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use super::Withdrawals;
+use super::{WithdrawalCase, Withdrawals};
+use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 
 /// The current edition, and the one that notifications compare it with.
@@ -17,6 +18,28 @@ impl Withdrawals {
     /// The current edition of each feed, with the hub that publishes it.
     pub fn feeds(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
         Ok(self.publisher.catalog.feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
+    }
+
+    /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.
+    pub(super) fn pruned_editions(
+        &self,
+        feed: &ObjectUuid,
+        before: ObjectVersion,
+    ) -> Result<Vec<ObjectRecord>, StoreError> {
+        let catalog = &self.publisher.catalog;
+        let Some(last) = catalog.last_pruned(feed)? else { return Ok(Vec::new()) };
+        let mut pruned = Vec::new();
+        for record in own_versions(catalog, feed)? {
+            let ObjectRef { version, log, index, .. } = record.object;
+            if version <= last
+                && version < before
+                && record.standing == ObjectStatus::Withdrawn
+                && WithdrawalCase::get(&self.store, &log, index)?.is_none()
+            {
+                pruned.push(record);
+            }
+        }
+        Ok(pruned)
     }
 
     /// Destroys a feed's outdated editions, unless it is under a legal hold. `needed` gets the times at which the editions were

@@ -302,6 +302,32 @@ async fn a_stricter_attribute_withdraws_the_earlier_versions_and_an_ordinary_edi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_edition_also_withdraws_the_editions_that_its_origin_has_pruned() {
+    let (hub, peer) = two_hubs().await;
+    let owner = &hub.services;
+    let examine = || while tokio::task::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
+    let edition = |version: u64, second: &str| {
+        let mut document: serde_json::Value = serde_json::from_slice(&event(1, version, "tlp:green", second)).unwrap();
+        document["Event"]["Tag"] = json!([{ "name": "tlp:green" }, { "name": cresset_interop::feed::FEED_TAG }]);
+        document.to_string().into_bytes()
+    };
+    examine();
+    for number in 1..=6 {
+        publish(&hub, edition(number * 100, "tlp:green"), None).await;
+    }
+    replicate(owner, &peer);
+    tokio::task::block_in_place(|| owner.withdrawals.prune_editions(&id(1), |_| Vec::new())).unwrap();
+    assert_eq!((copies(owner, 1), copies(&peer, 1)), (2, 6));
+
+    publish(&hub, edition(700, "tlp:red"), None).await;
+    examine();
+    replicate(owner, &peer);
+    hub.pass(GRACE_S);
+    work(&peer);
+    assert_eq!((is_served(&peer, 1), copies(&peer, 1)), (true, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_or_foreign_object_is_refused_and_nothing_is_logged() {
     let (hub, peer) = two_hubs().await;
     green(&hub, 1, 100).await;

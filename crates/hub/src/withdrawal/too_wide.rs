@@ -97,6 +97,8 @@ impl Withdrawals {
             return settle();
         }
         let mut views = self.publisher.catalog.views_of_all(&earlier)?;
+        let pruned = catalog.views_of_all(&self.pruned_editions(&uuid, version)?)?;
+        views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));
         // Also withdraw unreleased versions, because a restore that loses the new version would serve them again.
         views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.envelope.is_none());
         // The local copies are kept, but objects derived from them may also have been shared too widely.
