@@ -64,6 +64,17 @@ pub fn is_imported_edition(document: &[u8]) -> bool {
     document.starts_with(EDITION_START)
 }
 
+/// Checks a document that was imported without [`FeedOptions`]. Only the publisher may choose a feed, not the author of a file.
+///
+/// # Errors
+/// The document has a [`FeedHeader`], so that publishing it would replace the feed that it names.
+pub fn refuse_feed_header(document: &[u8]) -> Result<(), IntakeError> {
+    if is_imported_edition(document) {
+        return Err(IntakeError::new("its field `#feed` would replace a feed of this hub", "remove that field"));
+    }
+    Ok(())
+}
+
 /// The MISP event that the importer made of a list.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -169,7 +169,9 @@ impl Formats {
                     return as_list(&text, options, true);
                 }
                 self.refuse_prefixed_json(&text)?;
-                if feed.is_some() && !list::has_records(&text) && (is_markup(&text) || self.recognise(&text).is_some())
+                // A document of any format can carry the fields of a record too.
+                if feed.is_some()
+                    && (self.recognise(&text).is_some() || (is_markup(&text) && !list::has_records(&text)))
                 {
                     let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
                     return Err(IntakeError::new(cause, "check that the download is not an error page"));

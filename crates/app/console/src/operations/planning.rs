@@ -14,6 +14,7 @@ use cresset_hub::publish::response::{AffectedObject, PublishResponse, PublishedO
 use cresset_hub::publish::submit::options;
 use cresset_hub::review::ReviewQueueCase;
 use cresset_hub::text::time;
+use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
@@ -160,6 +161,7 @@ impl ConsoleReleasePlanner {
                 query.unread_text = asks.then_some(UnreadTextAction::Warn);
                 let (document, notes, layout) =
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
+                refuse_feed_header(&document).map_err(|error| ServiceError::usage(error.cause).hint(error.hint))?;
                 Ok(PlanInput { origin: upload, document, query: *query, may_widen: true, notes, layout })
             }
             DocumentSource::Derived { document, inputs } => {

@@ -14,7 +14,7 @@ use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::extract::CodePage;
-use cresset_interop::feed::FeedOptions;
+use cresset_interop::feed::{FeedOptions, refuse_feed_header};
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{IntakeContext, IntakeError};
 use cresset_interop::{
@@ -167,6 +167,9 @@ impl ValidatedFiles {
         }
         if let Some(seen) = &self.options.seen {
             imported.document = apply_date(&imported.document, layout.as_mut(), seen)?;
+        }
+        if list.feed.is_none() {
+            refuse_feed_header(&imported.document)?;
         }
         Ok((imported, layout))
     }
@@ -330,6 +333,14 @@ mod tests {
             (documents.batches().len(), misp::intake::check(&documents.body(Vec::new(), 0..2).unwrap())),
             (1, Ok(3))
         );
+    }
+
+    #[test]
+    fn a_file_cannot_name_the_feed_that_it_replaces() {
+        let event =
+            r##"{"Event":{"#feed":{"name":"c2","ends_mid_line":false},"info":"a","published":true,"Attribute":[]}}"##;
+        let error = check(&folder(&[("a.json", event)]), None).err().unwrap().to_string();
+        assert!(error.contains("would replace a feed"), "{error}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use cresset_gateway::connector::{
 use cresset_gateway::outbound::{OutboundClient, OutboundResponse, read_secret};
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::publish::Publisher;
+use cresset_hub::publish::feed::FeedPublisher;
 use cresset_hub::publish::intake::EDITION_RENEWAL_S;
 use cresset_protocol::diagnostic::Problem;
 
@@ -43,7 +44,7 @@ impl Connector for ListConnector {
         }
         let Some(download) = self.download().await? else { return Ok(StepProgress::Idle) };
         self.conditions.clear();
-        let response = self.publisher.publish_file(None, download.body, query).await?;
+        let response = self.publisher.publish_list(FeedPublisher::Operator(None), download.body, query).await?;
         let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref());
         self.handle.set_problem(unreleased.map(|why| {
             let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";

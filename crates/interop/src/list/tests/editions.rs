@@ -50,6 +50,15 @@ fn stated_labels_and_holds_prevail() {
 }
 
 #[test]
+fn a_document_with_the_fields_of_an_n6_record_is_refused() {
+    let with = |fields: &str| import(&format!(r#"{{{fields},"category":"cnc","restriction":"public"}}"#));
+    assert!(is_imported_edition(&with(r#""fqdn":"a.example""#).unwrap()));
+    for fields in [r#""Event":{"info":"Other"}"#, r#""type":"bundle","objects":[]"#] {
+        assert!(with(fields).unwrap_err().cause.contains("not a list"), "{fields}");
+    }
+}
+
+#[test]
 fn error_pages_are_no_editions() {
     for page in [
         "",
