@@ -69,7 +69,8 @@ pub fn is_imported_edition(document: &[u8]) -> bool {
 /// # Errors
 /// The document has a [`FeedHeader`], so that publishing it would replace the feed that it names.
 pub fn refuse_feed_header(document: &[u8]) -> Result<(), IntakeError> {
-    if is_imported_edition(document) {
+    // The hub decodes the document again, which removes a second byte order mark.
+    if is_imported_edition(document.strip_prefix(b"\xef\xbb\xbf").unwrap_or(document)) {
         return Err(IntakeError::new("its field `#feed` would replace a feed of this hub", "remove that field"));
     }
     Ok(())

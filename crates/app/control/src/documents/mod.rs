@@ -339,8 +339,10 @@ mod tests {
     fn a_file_cannot_name_the_feed_that_it_replaces() {
         let event =
             r##"{"Event":{"#feed":{"name":"c2","ends_mid_line":false},"info":"a","published":true,"Attribute":[]}}"##;
-        let error = check(&folder(&[("a.json", event)]), None).err().unwrap().to_string();
-        assert!(error.contains("would replace a feed"), "{error}");
+        for text in [event.to_owned(), format!("\u{feff}\u{feff}{event}")] {
+            let error = check(&folder(&[("a.json", text.as_str())]), Some("misp")).err().unwrap().to_string();
+            assert!(error.contains("would replace a feed"), "{error}");
+        }
     }
 
     #[test]
