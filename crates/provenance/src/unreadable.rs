@@ -162,7 +162,13 @@ impl Store {
             EncryptedItem::Object(object) => self.objects.read_payload(&object),
             EncryptedItem::Document(queue, number) => self.queues.read_document(queue, number),
         };
-        if_readable(read).map(drop)
+        let Some(Some(mut reader)) = if_readable(read)? else { return Ok(()) };
+        // Only reading every chunk shows that an earlier failure is over.
+        let has_failed = self.keys.unreadable_items().contains(&item);
+        if has_failed && reader.chunked().is_some() {
+            self.keys.note_read(item, &reader.check());
+        }
+        Ok(())
     }
 
     /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.

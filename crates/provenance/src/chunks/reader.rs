@@ -16,6 +16,8 @@ use super::segment::{UnitRecord, damaged};
 use crate::db::{ChunkedId, Db, PIECE_BYTES};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};
+use crate::keys::Keys;
+use crate::record::{EncryptedItem, ObjectRef};
 use crate::schema::Cf;
 
 /// Chunks in one read, which on PostgreSQL is one round trip.
@@ -27,6 +29,8 @@ const BATCH_CHUNKS: usize = 16;
 pub struct ChunkedView {
     db: Arc<Db>,
     cipher: PieceCipher,
+    /// Where a failed read is recorded, and as which object.
+    report: Option<(Arc<Keys>, ObjectRef)>,
     pub(super) id: ChunkedId,
     pub(super) manifest: Arc<Manifest>,
     /// The stored size of the manifest.
@@ -38,7 +42,19 @@ impl ChunkedView {
         let sealed = db.get(Cf::Chunk, id.own_key(0))?.ok_or(StoreError::PayloadLost)?;
         let manifest_bytes = sealed.len();
         let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(damaged)?;
-        Ok(Self { db: Arc::clone(db), cipher, id, manifest: Arc::new(manifest), manifest_bytes })
+        Ok(Self { db: Arc::clone(db), cipher, report: None, id, manifest: Arc::new(manifest), manifest_bytes })
+    }
+
+    /// Makes a failed read count `object` as unreadable, which raises the operator's alert.
+    pub(crate) fn report_to(&mut self, keys: &Arc<Keys>, object: ObjectRef) {
+        self.report = Some((Arc::clone(keys), object));
+    }
+
+    pub(crate) fn reported<T>(&self, outcome: Result<T>) -> Result<T> {
+        if let (Some((keys, object)), Err(_)) = (&self.report, &outcome) {
+            keys.note_read(EncryptedItem::Object(*object), &outcome);
+        }
+        outcome
     }
 
     /// Where the units are stored.
@@ -54,7 +70,7 @@ impl ChunkedView {
     /// The whole view, exactly as it was verified.
     pub fn open(&self) -> Result<VerifiedView> {
         // A decoded view keeps nothing of a redacted copy's proof, which can be larger than its units.
-        let proof = self.manifest.is_full.then(|| self.proof()).transpose()?;
+        let proof = self.manifest.is_full.then(|| self.reported(self.proof())).transpose()?;
         Ok(VerifiedView::from_authenticated(self.share()?, self.decode(self.manifest.ranges())?, proof.as_ref()))
     }
 
@@ -101,7 +117,7 @@ impl ChunkedView {
     fn decode(&self, ranges: Vec<(Location, UnitRange)>) -> Result<Units> {
         let mut units = Units::default();
         for unit in self.units(ranges) {
-            units.push(decode_unit(&unit?.1).map_err(damaged)?);
+            units.push(decode_unit(&self.reported(unit)?.1).map_err(damaged)?);
         }
         Ok(units)
     }

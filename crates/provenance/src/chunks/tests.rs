@@ -304,6 +304,23 @@ fn a_lost_chunk_costs_only_the_versions_that_use_it() {
 }
 
 #[test]
+fn a_version_counts_as_unreadable_while_a_chunk_is_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    put_edition(&store, 1);
+    let view = chunked(&store, 1);
+    let chunk = view.layout().chunk_of(300).unwrap();
+    let key = view.id.chunk_key(chunk.0);
+    let row = store.db.get(Cf::Chunk, &key).unwrap().unwrap();
+    store.db.write(|batch| batch.delete(Cf::Chunk, &key)).unwrap();
+    assert!(matches!(view.open_chunks(&[chunk]), Err(StoreError::PayloadLost)));
+    assert!(chunked(&store, 1).open_chunks(&[]).is_ok());
+    assert_eq!(store.recheck_unreadable().unwrap().objects, 1);
+    store.db.write(|batch| batch.put(Cf::Chunk, &key, row)).unwrap();
+    assert_eq!(store.recheck_unreadable().unwrap().objects, 0);
+}
+
+#[test]
 fn an_older_backup_restores_the_versions_that_were_not_erased_since() {
     let [dir, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let store = open(dir.path());

@@ -30,7 +30,7 @@ pub struct PayloadReader {
 trait Remaining {
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>>;
 
-    fn chunked(&self) -> Option<&ChunkedView> {
+    fn chunked(&mut self) -> Option<&mut ChunkedView> {
         None
     }
 }
@@ -60,8 +60,8 @@ impl PayloadReader {
     }
 
     /// The view, if it is stored in chunks. Opening that is faster than parsing these bytes.
-    pub fn chunked(&self) -> Option<&ChunkedView> {
-        self.following.as_ref()?.chunked()
+    pub fn chunked(&mut self) -> Option<&mut ChunkedView> {
+        self.following.as_mut()?.chunked()
     }
 
     pub(crate) fn open(db: &Arc<Db>, held: StoredBytes, cipher: PieceCipher) -> Result<Self> {
@@ -129,15 +129,15 @@ impl PayloadReader {
 }
 
 impl Remaining for RemainingChunks {
-    fn chunked(&self) -> Option<&ChunkedView> {
-        Some(&self.view)
+    fn chunked(&mut self) -> Option<&mut ChunkedView> {
+        Some(&mut self.view)
     }
 
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        let payload = self.payload.take().map_or_else(|| self.view.payload(), Ok)?;
+        let payload = self.payload.take().map_or_else(|| self.view.reported(self.view.payload()), Ok)?;
         let mut piece = Read::take(self.payload.insert(payload), PIECE_BYTES as u64);
         let mut plain = Zeroizing::new(Vec::with_capacity(PIECE_BYTES));
-        let read = piece.read_to_end(&mut plain).map_err(StoreError::of_stream)?;
+        let read = self.view.reported(piece.read_to_end(&mut plain).map_err(StoreError::of_stream))?;
         Ok((read > 0).then_some(plain))
     }
 }
@@ -184,8 +184,12 @@ impl Objects {
     /// # Errors
     /// As [`Objects::payload`].
     pub fn read_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {
-        let reader = self.open_payload(object);
-        self.keys.note_read(EncryptedItem::Object(*object), &reader);
+        let mut reader = self.open_payload(object);
+        match reader.as_mut().ok().and_then(|reader| reader.as_mut()?.chunked()) {
+            // No chunk has been read yet, so an earlier failure still counts.
+            Some(view) => view.report_to(&self.keys, *object),
+            None => self.keys.note_read(EncryptedItem::Object(*object), &reader),
+        }
         reader
     }
 

@@ -83,8 +83,13 @@ impl Objects {
         let Some(data_key) = record.and_then(|record| record.data_key) else { return Ok(None) };
         let cipher = self.keys.data_keys()?.stored_piece_cipher(data_key, &payload_context(object));
         let view = cipher.and_then(|cipher| ChunkedView::read(&self.db, id, cipher));
-        self.keys.note_read(EncryptedItem::Object(*object), &view);
-        view.map(Some)
+        // A readable manifest says nothing about the chunks, so it does not clear an earlier failure.
+        if view.is_err() {
+            self.keys.note_read(EncryptedItem::Object(*object), &view);
+        }
+        let mut view = view?;
+        view.report_to(&self.keys, *object);
+        Ok(Some(view))
     }
 
     /// The newest readable chunked copy of the object from the same log.
