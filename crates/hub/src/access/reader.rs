@@ -1,5 +1,6 @@
 //! Reads for one principal.
 
+use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
@@ -273,8 +274,8 @@ impl Reader<'_> {
         part: &VerifiedView,
     ) -> Option<ReadGrant> {
         let mut summary = CatalogSummary::of(part.units(), self.access.schema_of(part))?;
-        let others = Vec::from_iter(whole.classes.iter().filter(|class| !summary.classes.contains(class)).cloned());
-        summary.classes.extend(others);
+        let present = BTreeSet::from_iter(summary.classes.iter().cloned());
+        summary.classes.extend(whole.classes.difference(&present).cloned());
         self.decide(handle, self.access.new_profile(handle, summary).ok()?, Some(part)).ok()?.grant()
     }
 

@@ -1,5 +1,7 @@
 //! What must be known about a whole draft to serve only a part of it.
 
+use std::collections::BTreeSet;
+
 use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{DETECTORS_VERSION, Detectors};
 use cresset_protocol::object::marking::Marking;
@@ -16,7 +18,7 @@ use super::summary::CatalogSummary;
 pub struct DraftProfile {
     /// Policy is asked about every class, because its decision about one can affect the whole object.
     #[n(0)]
-    pub(crate) classes: Vec<MarkingClass>,
+    pub(crate) classes: BTreeSet<MarkingClass>,
     /// A digest of the object's marking, those of its restricted units, and the settings that produced them.
     #[cbor(n(1), with = "minicbor::bytes")]
     restrictions: [u8; 32],
@@ -33,16 +35,15 @@ impl DraftProfile {
         let settings = format!("{} {DETECTORS_VERSION} {:?}", env!("CARGO_PKG_VERSION"), detectors.internal);
         let container = summary.classes.get(summary.container);
         let encoded = codec::encode(&(settings, summary.kind, container, marking, restricted));
-        Self { classes: summary.classes, restrictions: domain::NATIVE.digest(&[encoded.as_slice()]) }
+        Self {
+            classes: summary.classes.into_iter().collect(),
+            restrictions: domain::NATIVE.digest(&[encoded.as_slice()]),
+        }
     }
 
     /// Adds the classes of a part, which may have new units. `None` if its restrictions differ, so that the whole must be marked.
     pub fn with_part(mut self, part: Self) -> Option<Self> {
-        for class in part.classes {
-            if !self.classes.contains(&class) {
-                self.classes.push(class);
-            }
-        }
+        self.classes.extend(part.classes);
         (self.restrictions == part.restrictions).then_some(self)
     }
 }

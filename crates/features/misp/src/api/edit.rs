@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{EventName, Revision};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::editing::{begin_edit_in_portions, own_event};
+use super::editing::{begin_edit_in_portions, lock_own_event};
 use super::error::{ApiError, Result};
 use super::saving::{SavedEvent, blocking, respond, run_to_completion, save};
 use super::upload::Upload;
@@ -151,10 +151,10 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
         let name = upload.name()?;
         let delete_draft = move |reader: &EventReader<'_>| {
             let contributions = reader.contributions();
-            let subject = own_event(&reader.matching(Vec::new()), name)?;
-            let event = subject.entry.contribution.event;
-            if subject.entry.contribution.state == ContributionStatus::OnHold {
-                contributions.cancel_hold(&subject.entry.contribution)?;
+            let (locked, _, _lock) = lock_own_event(&reader.matching(Vec::new()), name)?;
+            let event = locked.contribution.event;
+            if locked.contribution.state == ContributionStatus::OnHold {
+                contributions.cancel_hold(&locked.contribution)?;
             }
             // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
             let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;

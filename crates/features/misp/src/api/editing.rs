@@ -18,6 +18,8 @@ use crate::reader::{EventReader, EventView, MispEventService, OVERTAKEN};
 
 pub(super) const NOT_THEIRS: &str =
     "Only the organisation that submitted this event may change it. Others can propose changes or add notes.";
+const UNREADABLE: &str =
+    "A part of this draft cannot be read: ask an operator to run `cresset doctor`, or delete the draft.";
 
 pub(super) struct EventEdit<S = ServedEvent> {
     pub(super) entry: ContributionEntry,
@@ -60,37 +62,41 @@ pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<Ev
 
 /// Like `begin_edit`, for callers that do not inspect the event. Avoids loading a large event into memory at once.
 pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
-    let subject = own_event(reader, name)?;
-    if reader.is_overtaken(&subject.entry)? { Err(forbidden(OVERTAKEN)) } else { Ok(subject) }
+    let contributions = reader.contributions();
+    let (entry, shown, lock) = lock_own_event(reader, name)?;
+    if reader.is_overtaken(&entry)? {
+        return Err(forbidden(OVERTAKEN));
+    }
+    let document = if entry.contribution.state == ContributionStatus::Published {
+        let native = contributions.published_by(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
+        native.ok_or_else(|| forbidden("This hub has only a part of this event: change it at its source."))?
+    } else {
+        PackedEvent::from(contributions.document(&entry)?.ok_or_else(|| forbidden(UNREADABLE))?)
+    };
+    let on_hold = (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
+    let after = contributions.last_released(&entry)?.max(on_hold);
+    let editor = (reader.account.id, reader.saw_all(&entry)?);
+    let authors = earlier_authors(&entry.contribution, after);
+    Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
 }
 
-/// Like `begin_edit_in_portions`, but also accepts a draft that a published event has superseded, so that it can be deleted.
-pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
-    let contributions = reader.contributions();
+/// Locks a visible event of the caller's organisation. It may be an overtaken or unreadable draft, which can only be deleted.
+pub(super) fn lock_own_event(
+    reader: &EventReader<'_>,
+    name: EventName,
+) -> Result<(ContributionEntry, EventView, EventLock)> {
     let Some(known) = reader.own_contribution(name)? else {
         return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
     };
     let lock = lock_event(reader, known.contribution.event)?;
     let entry =
         reader.own_contribution(EventName::Uuid(known.contribution.event))?.ok_or_else(ApiError::event_not_found)?;
-    let after = contributions.last_released(&entry)?;
-    let (after, document, shown) = match entry.contribution.state {
-        ContributionStatus::Published => {
-            let native = contributions.published_by(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
-            let incomplete = || forbidden("This hub has only a part of this event: change it at its source.");
-            (after, native.ok_or_else(incomplete)?, reader.own_published(&entry)?)
-        }
-        _ => {
-            let document = contributions.document(&entry)?.ok_or_else(ApiError::event_not_found)?;
-            let on_hold =
-                (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
-            (after.max(on_hold), document.into(), reader.draft(&entry)?)
-        }
+    let shown = match entry.contribution.state {
+        ContributionStatus::Published if reader.contributions().published_version(&entry)?.is_none() => None,
+        ContributionStatus::Published => reader.own_published(&entry)?,
+        _ => reader.draft(&entry)?,
     };
-    let shown = shown.ok_or_else(ApiError::event_not_found)?;
-    let editor = (reader.account.id, reader.saw_all(&entry)?);
-    let authors = earlier_authors(&entry.contribution, after);
-    Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
+    Ok((entry, shown.ok_or_else(ApiError::event_not_found)?, lock))
 }
 
 /// An event's authors before a change. `after` is its newest released version, which has no authors if an operator published it.

@@ -83,9 +83,6 @@ impl Contributions {
         }
         let mut head = head.unwrap_or_else(DraftHead::empty);
         elements.append(&mut head.recent);
-        if !is_complete {
-            self.queue.note_lost(entry);
-        }
         Ok((assemble(&head, base, &elements, &[]), is_complete))
     }
 

@@ -74,7 +74,7 @@ impl Contributions {
     /// published version, or is removed if there is none.
     pub(crate) fn refresh_with_document(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Some(entry) = self.refresh(entry)? else { return Ok(None) };
-        if entry.contribution.state == ContributionStatus::Published || self.queue.has_document(&entry)? {
+        if entry.contribution.state == ContributionStatus::Published || self.queue.document(&entry)?.is_some() {
             return Ok(Some(entry));
         }
         match self.published_version(&entry)? {

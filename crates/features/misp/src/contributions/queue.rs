@@ -49,8 +49,6 @@ pub struct ContributionQueue {
     index: parking_lot::Mutex<Option<ContributionIndex>>,
     /// The terms in heads and indexes, by queue number.
     terms: Cache<u64, Arc<DraftTerms>>,
-    /// The entries of which a part was found missing.
-    lost: Cache<u64, ()>,
 }
 
 impl ContributionQueue {
@@ -58,7 +56,7 @@ impl ContributionQueue {
     pub fn new(stored: DocumentQueue) -> Self {
         let weigh = |_: &u64, terms: &Arc<DraftTerms>| u32::try_from(terms.bytes()).unwrap_or(u32::MAX);
         let terms = Cache::builder().max_capacity(TERMS_CACHED_BYTES_MAX).weigher(weigh).build();
-        Self { stored, index: parking_lot::Mutex::default(), terms, lost: Cache::new(OPEN_MAX as u64) }
+        Self { stored, index: parking_lot::Mutex::default(), terms }
     }
 
     /// Drops the in-memory index, after another process has changed the entries.
@@ -92,15 +90,6 @@ impl ContributionQueue {
     /// An entry's own document, which may be only a head; `None` if it has none, or if its key is destroyed or lost.
     pub(super) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
         self.stored.document(entry.number)
-    }
-
-    /// Whether an entry has a document, of which no part is known to be lost.
-    pub(super) fn has_document(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
-        Ok(!self.lost.contains_key(&entry.number.0) && self.document(entry)?.is_some())
-    }
-
-    pub(super) fn note_lost(&self, entry: &ContributionEntry) {
-        self.lost.insert(entry.number.0, ());
     }
 
     /// A head, chunk or index; `None` if it is destroyed or lost.

@@ -195,3 +195,17 @@ async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it()
     assert!(ContributionQueue::new(stored).about(&entry.contribution.event).unwrap().is_empty());
     assert_eq!(hub.rows(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_draft_with_an_unreadable_part_stays_until_it_is_deleted() {
+    let hub = Hub::with_event(false).await;
+    let entry = hub.entry();
+    hub.hub.context.storage.contributions().remove(&[entry.contribution.parts().pop_first().unwrap()]).unwrap();
+    for route in ["edit", "publish"] {
+        let refused = hub.hub.post(&hub.author, &format!("/events/{route}/{EVENT}"), "application/json", "{}").await;
+        assert!(refused.text().contains("cannot be read"), "{}", refused.text());
+    }
+    assert_eq!(hub.entry(), entry);
+    hub.change("events/delete", json!({})).await;
+    assert_eq!(hub.rows(), 0);
+}
