@@ -204,6 +204,16 @@ impl Default for MetricsConfig {
 }
 
 impl Config {
+    /// Checks that the console and the API identify users in the same way.
+    pub(crate) fn check_same_provider(&self) -> Result<(), cresset_console::OpenError> {
+        if let (Some(console), Some(api)) = (&self.console.oidc, &self.national.oidc)
+            && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
+        {
+            return Err(cresset_console::OpenError::TwoProviders);
+        }
+        Ok(())
+    }
+
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
         let text =
             std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;

@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::Subcommand;
 use cresset_api::output::bytes;
 use cresset_api::{ExitCode, Output, Table};
+use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::outbound::{EgressSettings, OutboundClient, read_secret};
 use cresset_hub::config::BackendKind;
 use cresset_network::Routing;
@@ -26,7 +27,7 @@ pub(crate) enum ConfigCommand {
 struct ConfigCheckReport {
     config: String,
     settings: Vec<(&'static str, String)>,
-    /// Problems that do not prevent a start, such as unusable connectors or data that a failover would lose.
+    /// Problems that do not fail the check, such as unusable connectors or data that a failover would lose.
     warnings: Vec<String>,
 }
 
@@ -36,6 +37,7 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     config.checks()?;
     cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
+    config.check_same_provider()?;
     let routing = config.hub.network.routing().map_err(ConfigError::from)?;
     let mut settings = settings(&config, &detectors, &routing);
     let databases = crate::storage::check(&config.hub)?;
@@ -49,6 +51,10 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     }
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
     let mut warnings = subject_claims(&config);
+    // Only a warning, because such a file passed this check in earlier releases.
+    if let Some(Err(error)) = config.national.oidc.as_ref().map(TokenVerifier::open) {
+        warnings.push(format!("[national.oidc] prevents a start: {error}"));
+    }
     warnings.extend(sources(&config, &mut settings));
     warnings.extend(transfers(&config, &mut settings)?);
     warnings.extend(local_attachments(config.hub.storage.backend, &config.attachments_dir(), &config.hub.data_dir));

@@ -119,3 +119,12 @@ async fn an_approver_sees_what_a_submission_would_replace() {
     let replaced = json!([{ "id": ID, "object": uuid(1), "owner": "this hub's operators", "foreign": true }]);
     assert_eq!((shown.summary.taken, json!(shown.replaces)), (true, replaced));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_that_the_id_token_lacks_comes_from_user_info() {
+    let (_provider, mut console) = provider::start();
+    console.oidc.as_mut().unwrap().claim = "preferred_username".to_owned();
+    let bench = Bench::with_console(&console, |_| {}).await;
+    let browser = bench.by_oidc("analyst-1").await;
+    assert!(browser.get("/release").await.status.is_success());
+}

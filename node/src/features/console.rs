@@ -18,11 +18,7 @@ impl Features {
         config: &Config,
         folder: StateDirectory,
     ) -> Result<Option<Arc<Console>>, OpenError> {
-        if let (Some(console), Some(api)) = (&config.console.oidc, &config.national.oidc)
-            && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
-        {
-            return Err(OpenError::TwoProviders);
-        }
+        config.check_same_provider()?;
         let hub = &self.context.hub;
         let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
         let Some(listener) = server::bind(&config.console, folder, &domain, hub.now())? else {

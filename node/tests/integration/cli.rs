@@ -117,6 +117,21 @@ fn the_configuration_check_warns_of_a_claim_that_users_can_choose() {
 }
 
 #[test]
+fn the_configuration_check_refuses_two_identity_providers() {
+    let hub = Hub::new();
+    let base = fs::read_to_string(hub.path("cresset.toml")).unwrap();
+    let console = "[console.oidc]\nissuer = 'https://a.example/adfs'\nclient_id = 'console'";
+    let api = "[national.oidc]\naudience = 'hub'\nkeys_url = 'https://a.example/keys'";
+    let write = |issuers: &str| fs::write(hub.path("cresset.toml"), format!("{base}\n{console}\n{api}\n{issuers}\n"));
+    write("issuer = 'http://a.example/trust'").unwrap();
+    assert!(hub.run(&["config", "check"], 1).1.contains("access_token_issuer"));
+    write("issuer = 'https://a.example/adfs'\naccess_token_issuer = 'http://a.example/trust'").unwrap();
+    hub.run(&["config", "check"], 0);
+    write("issuer = 'https://a.example/adfs'\nkeys = 'keys.json'").unwrap();
+    assert!(hub.run(&["config", "check"], 0).0.contains("prevents a start"));
+}
+
+#[test]
 fn the_configuration_is_checked_to_the_key() {
     let hub = Hub::new();
     assert!(hub.run(&["config", "check"], 0).0.contains("files in"));

@@ -17,7 +17,10 @@ pub enum OpenError {
     #[error("the identity provider in [console.oidc] cannot be used")]
     Provider(#[from] OutboundError),
     /// The console and the API use different providers. An account has one subject, so their users could impersonate each other.
-    #[error("[console.oidc] and [national.oidc] must name the same `issuer` and `claim`")]
+    #[error(
+        "[console.oidc] and [national.oidc] must name the same `issuer` and `claim`; if access tokens have another \
+         issuer, as with AD FS, set `access_token_issuer` in [national.oidc]"
+    )]
     TwoProviders,
     /// The console's URL cannot be stored for gateway processes.
     #[error(transparent)]

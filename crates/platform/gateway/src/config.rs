@@ -75,6 +75,8 @@ cresset_hub::states! {
 pub struct OidcConfig {
     /// The `iss` claim of its tokens.
     pub issuer: String,
+    /// The `iss` claim of its access tokens, if that is not `issuer`, as with AD FS.
+    pub access_token_issuer: Option<String>,
     /// The `aud` claim that names this hub.
     pub audience: String,
     /// The claim that identifies the caller.

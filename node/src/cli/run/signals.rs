@@ -59,6 +59,7 @@ fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeErr
     }
     config.detectors()?;
     config.checks()?;
+    config.check_same_provider()?;
     config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     if let Some(directory) = &config.national.taxonomies {
         directory.read_dir().map_err(|source| CommandError::file(directory, source))?;

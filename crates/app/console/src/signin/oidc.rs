@@ -11,6 +11,7 @@ use cresset_gateway::outbound::{AllowList, EgressSettings, OutboundClient, read_
 use cresset_ui::SessionSecret;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, OnceCell};
 use url::Url;
@@ -39,6 +40,8 @@ pub(crate) struct OidcProvider {
 struct OidcEndpoints {
     authorization: Url,
     token: OutboundClient,
+    /// An error matters only to a sign-in that needs UserInfo.
+    user_info: Result<OutboundClient, String>,
     verifier: TokenVerifier,
     /// The provider offers `client_secret_post` and not `client_secret_basic`.
     wants_secret_in_body: bool,
@@ -50,12 +53,14 @@ struct OidcDiscoveryDocument {
     authorization_endpoint: String,
     token_endpoint: String,
     jwks_uri: String,
+    userinfo_endpoint: Option<String>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
 struct OidcTokenResponse {
     id_token: String,
+    access_token: Option<String>,
 }
 
 impl OidcProvider {
@@ -114,8 +119,22 @@ impl OidcProvider {
                 answer.status
             )
         })?;
-        let subject = verifier.signed_in_subject(&tokens.id_token, &attempt.derive("nonce")).await;
+        let user_info = self.user_info(tokens.access_token.as_deref());
+        let subject = verifier.signed_in_subject(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
+    }
+
+    /// Fetches the user's claims (OpenID Connect Core 1.0 section 5.3).
+    async fn user_info(&self, access_token: Option<&str>) -> Result<Map<String, Value>, String> {
+        let client = self.endpoints().await?.user_info.as_ref().map_err(String::clone)?;
+        let access_token = access_token.ok_or("the token endpoint returned no access token")?;
+        let request = client.get().bearer_auth(access_token).timeout(ANSWER_TIMEOUT);
+        let response = client.send(request, ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
+        if !response.status.is_success() {
+            return Err(format!("the endpoint returned {}", response.status));
+        }
+        serde_json::from_slice(&response.body)
+            .map_err(|_| "the response is not a JSON object: turn off signed UserInfo responses".to_owned())
     }
 
     async fn endpoints(&self) -> Result<&OidcEndpoints, String> {
@@ -137,8 +156,17 @@ impl OidcProvider {
         if found.issuer != issuer {
             return Err(format!("the provider reports its issuer as `{}`: set `issuer` to that value", found.issuer));
         }
-        let keys =
-            OidcConfig { issuer, audience, claim, keys: None, keys_url: Some(found.jwks_uri), ca, networks, proxy };
+        let keys = OidcConfig {
+            issuer,
+            access_token_issuer: None,
+            audience,
+            claim,
+            keys: None,
+            keys_url: Some(found.jwks_uri),
+            ca,
+            networks,
+            proxy,
+        };
         let authorization = Url::parse(&found.authorization_endpoint).ok().filter(|url| url.scheme() == "https");
         let methods = found.token_endpoint_auth_methods_supported.unwrap_or_default();
         let offers = |name: &str| methods.iter().any(|method| method == name);
@@ -146,6 +174,10 @@ impl OidcProvider {
             wants_secret_in_body: offers("client_secret_post") && !offers("client_secret_basic"),
             authorization: authorization.ok_or("the provider's authorization endpoint is not an HTTPS URL")?,
             token: OutboundClient::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
+            user_info: match &found.userinfo_endpoint {
+                Some(url) => OutboundClient::new(url, &self.egress).map_err(|error| error.to_string()),
+                None => Err("the provider has no `userinfo_endpoint`".to_owned()),
+            },
             verifier: TokenVerifier::open(&keys).map_err(|error| error.to_string())?,
         })
     }

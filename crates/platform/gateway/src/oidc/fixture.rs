@@ -4,7 +4,7 @@
 
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_RSA_SHA256};
 use serde_json::{Value, json};
 
 use super::{OidcError, TokenVerifier};
@@ -23,8 +23,13 @@ pub(super) struct Provider {
 
 impl Provider {
     pub(super) fn new(algorithm: Algorithm) -> Self {
-        let kind = if algorithm == Algorithm::ES384 { &PKCS_ECDSA_P384_SHA384 } else { &PKCS_ECDSA_P256_SHA256 };
-        let key = EncodingKey::from_ec_der(&KeyPair::generate_for(kind).unwrap().serialize_der());
+        let generate = |kind| KeyPair::generate_for(kind).unwrap().serialize_der();
+        let key = match algorithm {
+            Algorithm::ES256 => EncodingKey::from_ec_der(&generate(&PKCS_ECDSA_P256_SHA256)),
+            Algorithm::ES384 => EncodingKey::from_ec_der(&generate(&PKCS_ECDSA_P384_SHA384)),
+            // The PKCS #1 key follows a PKCS #8 header of 26 bytes.
+            _ => EncodingKey::from_rsa_der(&generate(&PKCS_RSA_SHA256)[26..]),
+        };
         let mut published = serde_json::to_value(Jwk::from_encoding_key(&key, algorithm).unwrap()).unwrap();
         published["kid"] = json!("current");
         Self { key, published }
@@ -55,6 +60,7 @@ pub(super) fn hub(keys: &[&Value]) -> (Result<TokenVerifier, OidcError>, tempfil
 pub(super) fn settings() -> OidcConfig {
     OidcConfig {
         issuer: ISSUER.into(),
+        access_token_issuer: None,
         audience: AUDIENCE.into(),
         claim: "sub".into(),
         keys: None,

@@ -1,4 +1,4 @@
-//! The identity provider's public keys (RFC 7517), each with the one algorithm that it signs with.
+//! The identity provider's public keys (RFC 7517), each with the algorithms that it may sign with.
 
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey};
@@ -12,7 +12,7 @@ pub(super) struct KeySet(Vec<JwtVerificationKey>);
 
 pub(super) struct JwtVerificationKey {
     name: Option<String>,
-    pub(super) algorithm: Algorithm,
+    pub(super) algorithms: &'static [Algorithm],
     pub(super) key: DecodingKey,
 }
 
@@ -49,26 +49,35 @@ impl JwtVerificationKey {
         if !matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature)) {
             return None;
         }
-        let algorithm = algorithm(&key.algorithm, key.common.key_algorithm)?;
-        Some(Self { name: key.common.key_id.clone(), algorithm, key: DecodingKey::from_jwk(key).ok()? })
+        let algorithms = algorithms(&key.algorithm, key.common.key_algorithm)?;
+        Some(Self { name: key.common.key_id.clone(), algorithms, key: DecodingKey::from_jwk(key).ok()? })
     }
 }
 
 /// Asymmetric algorithms only: a shared secret would let this hub forge tokens, and would allow algorithm confusion.
-fn algorithm(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option<Algorithm> {
+fn algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option<&'static [Algorithm]> {
     match (key, stated) {
-        (AlgorithmParameters::RSA(_), None | Some(KeyAlgorithm::RS256)) => Some(Algorithm::RS256),
-        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS384)) => Some(Algorithm::RS384),
-        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS512)) => Some(Algorithm::RS512),
-        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS256)) => Some(Algorithm::PS256),
-        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS384)) => Some(Algorithm::PS384),
-        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS512)) => Some(Algorithm::PS512),
+        // `alg` is optional (RFC 7517 section 4.4), and an RSA key implies neither padding nor hash.
+        (AlgorithmParameters::RSA(_), None) => Some(&[
+            Algorithm::RS256,
+            Algorithm::RS384,
+            Algorithm::RS512,
+            Algorithm::PS256,
+            Algorithm::PS384,
+            Algorithm::PS512,
+        ]),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS256)) => Some(&[Algorithm::RS256]),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS384)) => Some(&[Algorithm::RS384]),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS512)) => Some(&[Algorithm::RS512]),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS256)) => Some(&[Algorithm::PS256]),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS384)) => Some(&[Algorithm::PS384]),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS512)) => Some(&[Algorithm::PS512]),
         (AlgorithmParameters::EllipticCurve(key), stated) => match (&key.curve, stated) {
-            (EllipticCurve::P256, None | Some(KeyAlgorithm::ES256)) => Some(Algorithm::ES256),
-            (EllipticCurve::P384, None | Some(KeyAlgorithm::ES384)) => Some(Algorithm::ES384),
+            (EllipticCurve::P256, None | Some(KeyAlgorithm::ES256)) => Some(&[Algorithm::ES256]),
+            (EllipticCurve::P384, None | Some(KeyAlgorithm::ES384)) => Some(&[Algorithm::ES384]),
             _ => None,
         },
-        (AlgorithmParameters::OctetKeyPair(_), None | Some(KeyAlgorithm::EdDSA)) => Some(Algorithm::EdDSA),
+        (AlgorithmParameters::OctetKeyPair(_), None | Some(KeyAlgorithm::EdDSA)) => Some(&[Algorithm::EdDSA]),
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Verifies bearer tokens of the organisation's identity provider (OpenID Connect).
 //!
-//! The algorithm comes from the key set. The token's own `alg` is only compared with it.
+//! The key set decides which algorithms are allowed. The token's own `alg` must be one of them.
 
 mod error;
 mod key_cache;
@@ -50,19 +50,51 @@ impl TokenVerifier {
     }
 
     pub(crate) async fn subject(&self, token: &str) -> Result<String, TokenError> {
-        self.subject_in(&self.claims(token).await?)
+        let issuer = self.settings.access_token_issuer.as_ref().unwrap_or(&self.settings.issuer);
+        self.subject_in(&self.claims(token, issuer).await?)
     }
 
     /// Validates an ID token against the sign-in's nonce, and returns its subject. The error is meant for the operator's log.
-    pub async fn signed_in_subject(&self, token: &str, nonce: &str) -> Result<String, String> {
-        let claims = self.claims(token).await.map_err(|error| error.to_string())?;
+    ///
+    /// `user_info` fetches the UserInfo response. It is awaited only if a valid token lacks the configured claim.
+    pub async fn signed_in_subject(
+        &self,
+        token: &str,
+        nonce: &str,
+        user_info: impl Future<Output = Result<Map<String, Value>, String>>,
+    ) -> Result<String, String> {
+        let claims = self.claims(token, &self.settings.issuer).await.map_err(|error| error.to_string())?;
         // OpenID Connect Core 1.0 section 3.1.3.7.
         let is_for_another_client =
             claims.get("azp").is_some_and(|party| party.as_str() != Some(self.settings.audience.as_str()));
         if is_for_another_client || claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
             return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
-        self.subject_in(&claims).map_err(|error| error.to_string())
+        match self.subject_in(&claims) {
+            Err(TokenError::NoSubject) => {
+                let subject = user_info.await.and_then(|user_info| self.subject_in_user_info(claims, user_info));
+                subject.map_err(|reason| {
+                    format!("it has no `{}`, and UserInfo cannot be used: {reason}", self.settings.claim)
+                })
+            }
+            subject => subject.map_err(|error| error.to_string()),
+        }
+    }
+
+    fn subject_in_user_info(
+        &self,
+        mut claims: Map<String, Value>,
+        mut user_info: Map<String, Value>,
+    ) -> Result<String, String> {
+        // OpenID Connect Core 1.0 section 5.3.2.
+        if !claims.get("sub").is_some_and(|sub| sub.is_string() && user_info.get("sub") == Some(sub)) {
+            return Err("its `sub` is not that of the ID token".to_owned());
+        }
+        // Each source is completed from the other and checked, so that neither can overrule the other's "unverified".
+        claims.remove(&self.settings.claim);
+        fill_missing(&mut claims, &user_info);
+        fill_missing(&mut user_info, &claims);
+        self.subject_in(&claims).and(self.subject_in(&user_info)).map_err(|error| error.to_string())
     }
 
     fn subject_in(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
@@ -80,22 +112,31 @@ impl TokenVerifier {
         }
     }
 
-    async fn claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
+    async fn claims(&self, token: &str, issuer: &str) -> Result<Map<String, Value>, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong);
         }
-        let key_id = decode_header(token).map_err(|_| TokenError::Malformed)?.kid;
-        self.key_cache.refresh(key_id.as_deref()).await;
+        let header = decode_header(token).map_err(|_| TokenError::Malformed)?;
+        self.key_cache.refresh(header.kid.as_deref()).await;
         let keys = self.key_cache.keys();
         let missing = if keys.is_empty() { TokenError::NoKeys } else { TokenError::UnknownKey };
-        let key = keys.find(key_id.as_deref()).ok_or(missing)?;
-        let mut rules = Validation::new(key.algorithm);
+        let key = keys.find(header.kid.as_deref()).ok_or(missing)?;
+        if !key.algorithms.contains(&header.alg) {
+            return Err(TokenError::Signature);
+        }
+        let mut rules = Validation::new(header.alg);
         rules.leeway = LEEWAY_S;
         rules.validate_nbf = true;
-        rules.set_issuer(&[&self.settings.issuer]);
+        rules.set_issuer(&[issuer]);
         rules.set_audience(&[&self.settings.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
         Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
+    }
+}
+
+fn fill_missing(claims: &mut Map<String, Value>, other: &Map<String, Value>) {
+    for (name, value) in other {
+        claims.entry(name.as_str()).or_insert_with(|| value.clone());
     }
 }
 
@@ -132,11 +173,11 @@ pub(crate) enum TokenError {
     Expired,
     #[error("the token is not valid yet: compare the clocks")]
     NotYetValid,
-    #[error("the token's `iss` claim is not the configured `issuer`")]
+    #[error("the token's `iss` claim is not the configured `issuer` or, if that is set, `access_token_issuer`")]
     Issuer,
     #[error("the token's `aud` claim does not name the configured `audience` (Keycloak needs an audience mapper)")]
     Audience,
-    #[error("the configured `claim` is missing from the token, or is not a string")]
+    #[error("the configured `claim` is missing, or is not a string")]
     NoSubject,
     #[error(
         "its `{0}` claim is not true: the identity provider has not verified that the subject belongs to this user"

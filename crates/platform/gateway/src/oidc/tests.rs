@@ -2,6 +2,8 @@
 
 mod fetching;
 
+use std::future::ready;
+
 use axum::Router;
 use axum::routing::get;
 use data_encoding::BASE64URL_NOPAD;
@@ -85,12 +87,18 @@ async fn an_unverified_address_identifies_nobody() {
         for flag in [json!(false), json!("false"), json!("False"), json!(0), json!(null)] {
             let token = token(Some(flag));
             assert_eq!(tokens.subject(&token).await, Err(TokenError::Unverified("email_verified")));
-            assert!(tokens.signed_in_subject(&token, "n").await.unwrap_err().contains("`email_verified`"));
+            assert!(
+                tokens
+                    .signed_in_subject(&token, "n", ready(Ok(Map::new())))
+                    .await
+                    .unwrap_err()
+                    .contains("`email_verified`")
+            );
         }
         for flag in [Some(json!(true)), Some(json!("true")), None] {
             let token = token(flag);
             assert_eq!(tokens.subject(&token).await.as_deref(), Ok(ADDRESS));
-            assert_eq!(tokens.signed_in_subject(&token, "n").await.as_deref(), Ok(ADDRESS));
+            assert_eq!(tokens.signed_in_subject(&token, "n", ready(Ok(Map::new()))).await.as_deref(), Ok(ADDRESS));
         }
     }
 }
@@ -184,4 +192,61 @@ fn an_address_is_split_into_server_and_path() {
     assert_eq!(split("https://login.example/realms/x/certs"), Some(("https://login.example", "realms/x/certs")));
     assert_eq!(split("https://login.example"), None);
     assert_eq!(split("login.example/keys"), None);
+}
+
+#[tokio::test]
+async fn user_info_needs_the_same_user_and_a_verified_address() {
+    let provider = Provider::new(Algorithm::ES256);
+    let (tokens, _folder) = hub(&[&provider.published]);
+    let mut tokens = tokens.unwrap();
+    tokens.settings.claim = "email".into();
+    for (sub, in_token, in_user_info, refusal) in [
+        (Some(SUBJECT), true, true, None),
+        (Some(SUBJECT), false, true, Some("`email_verified`")),
+        (Some(SUBJECT), true, false, Some("`email_verified`")),
+        (Some("other"), true, true, Some("`sub`")),
+        (None, true, true, Some("`sub`")),
+    ] {
+        let mut claims = with("nonce", json!("n"));
+        claims["email_verified"] = json!(in_token);
+        let token = provider.token(&header(Algorithm::ES256, "current"), &claims);
+        let user_info = json!({ "sub": sub, "email": "duty@cert.example", "email_verified": in_user_info });
+        let subject = tokens.signed_in_subject(&token, "n", ready(Ok(user_info.as_object().unwrap().clone()))).await;
+        match refusal {
+            Some(reason) => assert!(subject.unwrap_err().contains(reason)),
+            None => assert_eq!(subject.unwrap(), "duty@cert.example"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_rsa_key_verifies_its_stated_algorithm_or_else_all_rsa_algorithms() {
+    use Algorithm::{HS256, PS256, PS384, PS512, RS256, RS384, RS512};
+    let mut provider = Provider::new(RS256);
+    let (stated, _folder) = hub(&[&provider.published]);
+    let stated = stated.unwrap();
+    provider.published.as_object_mut().unwrap().remove("alg").unwrap();
+    let (unstated, _folder) = hub(&[&provider.published]);
+    let unstated = unstated.unwrap();
+    for algorithm in [RS256, RS384, RS512, PS256, PS384, PS512] {
+        let token = provider.token(&header(algorithm, "current"), &claims());
+        assert_eq!(unstated.subject(&token).await.as_deref(), Ok(SUBJECT));
+        assert_eq!(stated.subject(&token).await.is_ok(), algorithm == RS256);
+    }
+    let secret = EncodingKey::from_secret(provider.published.to_string().as_bytes()).unwrap();
+    let token = encode(&header(HS256, "current"), &claims(), &secret).unwrap();
+    assert_eq!(unstated.subject(&token).await, Err(TokenError::Signature));
+}
+
+#[tokio::test]
+async fn access_tokens_can_have_their_own_issuer() {
+    const SECOND: &str = "http://login.cert.example/adfs/services/trust";
+    let provider = Provider::new(Algorithm::ES256);
+    let (tokens, _folder) = hub(&[&provider.published]);
+    let mut tokens = tokens.unwrap();
+    tokens.settings.access_token_issuer = Some(SECOND.into());
+    for issuer in [SECOND, ISSUER, "https://other.example"] {
+        let token = provider.token(&header(Algorithm::ES256, "current"), &with("iss", json!(issuer)));
+        assert_eq!(tokens.subject(&token).await.err(), (issuer != SECOND).then_some(TokenError::Issuer));
+    }
 }

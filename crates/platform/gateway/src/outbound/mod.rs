@@ -154,6 +154,11 @@ impl OutboundClient {
         self.http.post(self.base.clone())
     }
 
+    /// Builds a GET request for the server's URL itself.
+    pub fn get(&self) -> RequestBuilder {
+        self.http.get(self.base.clone())
+    }
+
     /// Builds a request for a path below the server's URL. The path cannot change the host.
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
         self.request_with_query(method, path, None)
