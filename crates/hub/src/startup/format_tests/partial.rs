@@ -69,7 +69,7 @@ async fn a_partial_view_equals_the_filtered_whole_view() {
     replicate(&hub.services, &peer);
     let assets = Arc::new(Assets::from_iter([Asset::read(AssetKind::Network, "203.1.0.0/24").unwrap()]));
     let readers = [
-        (Client { cleared: true, ..Client::ORGANISATION }, None),
+        (Client { cleared: true, ..Client::new(ClientKind::Person) }, None),
         (Client::ORGANISATION, None),
         (Client::new(ClientKind::Constituent), None),
         (Client::ORGANISATION, Some(assets)),
