@@ -68,7 +68,9 @@ impl Reader<'_> {
                 let Some(grant) = grant.filter(is_wanted) else { continue };
                 if count > 0 {
                     if shown.is_none() {
-                        shown = if timeline.needs_whole_views {
+                        let needs_whole =
+                            timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all());
+                        shown = if needs_whole {
                             self.open_granted(&handle, grant.clone())?
                         } else {
                             self.open_granted_matching(&handle, grant.clone(), &any_of)?

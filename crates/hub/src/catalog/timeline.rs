@@ -19,8 +19,9 @@ pub struct TimelineQuery {
     pub direction: ScanDirection,
     /// The last object of the previous page.
     pub after: Option<TimePosition>,
-    /// Whether the caller also reads the elements that do not match.
-    pub needs_whole_views: bool,
+    /// Set by a caller that also reads the elements that do not match. It gets a partial view only of an object with more units than
+    /// this, of which nothing is hidden: otherwise its results would tell how much is hidden.
+    pub whole_units_max: Option<u64>,
 }
 
 impl Catalog {

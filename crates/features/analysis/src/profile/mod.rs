@@ -31,6 +31,8 @@ use crate::row::ObjectRow;
 pub const OBJECTS_MAX: usize = 200;
 /// A profile stops adding objects once their units (attributes, indicators and the like) reach this total.
 const UNITS_MAX: usize = 20_000;
+/// An object with more units is a bulk list, in which a value is related only to its own element and to the tags of the list.
+const BULK_LIST_UNITS: u64 = 5_000;
 const LISTED: usize = 20;
 const DAY_S: u64 = 86_400;
 
@@ -48,7 +50,8 @@ pub fn profile(
     // Exclude TLP:RED: it is opened only on request, and must not leak through the profile of a more widely shared value.
     let reader = &reader.of_all_formats().without_red().unmarked();
     let query = Query { terms: vec![subject.terms()], ..Query::default() };
-    let timeline = TimelineQuery { query, needs_whole_views: true, ..TimelineQuery::default() };
+    let whole_units_max = if matches!(subject, ProfileSubject::Value { .. }) { BULK_LIST_UNITS } else { u64::MAX };
+    let timeline = TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() };
     let matcher = TermMatcher::new(&timeline.query.terms);
     let mut evidence = ProfileEvidence::default();
     let mut seen_with = Cooccurrences::default();

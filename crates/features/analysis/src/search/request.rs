@@ -109,7 +109,7 @@ impl SearchRequest {
                 SearchSortOrder::Newest | SearchSortOrder::Title => ScanDirection::NewestFirst,
             },
             after: None,
-            needs_whole_views: false,
+            whole_units_max: None,
         })
     }
 
