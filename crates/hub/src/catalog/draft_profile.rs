@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{DETECTORS_VERSION, Detectors};
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Encode};
 
@@ -12,7 +12,7 @@ use super::summary::CatalogSummary;
 
 /// The markings of a draft, without its content.
 ///
-/// Only restricted units, whose marking differs from the object's, restrict other units. A part that contains them all is therefore
+/// Only restricted units, whose marking is stricter than the object's, restrict other units. A part that contains them all is therefore
 /// marked like the whole if it has the same restrictions, which [`Self::with_part`] checks.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct DraftProfile {
@@ -34,11 +34,16 @@ impl DraftProfile {
         restricted.sort_unstable();
         let settings = format!("{} {DETECTORS_VERSION} {:?}", env!("CARGO_PKG_VERSION"), detectors.internal);
         let container = summary.classes.get(summary.container);
-        let encoded = codec::encode(&(settings, summary.kind, container, marking, restricted));
+        let encoded = codec::encode(&(settings, summary.kind, container, with_default_role(marking), restricted));
         Self {
             classes: summary.classes.into_iter().collect(),
             restrictions: domain::NATIVE.digest(&[encoded.as_slice()]),
         }
+    }
+
+    /// The markings that restrict nothing in an object with this marking: its own, and that of an attacker's identifier.
+    pub fn unrestricted_markings(object: &Marking) -> [Marking; 2] {
+        [object.clone(), with_default_role(object)]
     }
 
     /// Adds the classes of a part, which may have new units. `None` if its restrictions differ, so that the whole must be marked.
@@ -46,4 +51,11 @@ impl DraftProfile {
         self.classes.extend(part.classes);
         (self.restrictions == part.restrictions).then_some(self)
     }
+}
+
+/// States the role that a marking without one implies.
+fn with_default_role(marking: &Marking) -> Marking {
+    let identifier_role = Some(IdentifierRole::Attacker);
+    let role = Marking::stated(HandlingRules { identifier_role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
+    role.map_or_else(|_| marking.clone(), |role| marking.merge(&role))
 }

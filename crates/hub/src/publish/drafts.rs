@@ -25,7 +25,8 @@ impl Publisher {
     pub fn draft_profile(&self, units: &Units) -> Option<DraftProfile> {
         let summary = CatalogSummary::of(units, self.format(None).schema())?;
         let marking = units.first()?.marking.clone();
-        let restricted = units.iter().filter(|unit| unit.marking != marking).map(|unit| unit.marking.clone());
+        let unrestricted = DraftProfile::unrestricted_markings(&marking);
+        let restricted = units.iter().map(|unit| unit.marking.clone()).filter(|own| !unrestricted.contains(own));
         Some(DraftProfile::new(&self.detectors, summary, &marking, restricted.collect()))
     }
 

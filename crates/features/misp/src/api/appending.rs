@@ -3,11 +3,10 @@
 use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{ElementAddition, EventName, Revision, ServedEvent};
 use cresset_protocol::ids::ObjectVersion;
-use cresset_protocol::object::marking::Tlp;
 
-use super::editing::{earlier_authors, lock_event};
+use super::editing::lock_event;
 use super::error::Result;
-use crate::contributions::{Contribution, ContributionStatus, with_editor};
+use crate::contributions::{Contribution, ContributionStatus};
 use crate::reader::EventReader;
 
 pub(super) struct AppendedElements {
@@ -43,9 +42,6 @@ pub(super) fn append(
     if !clusters.is_empty() {
         return Ok(None);
     }
-    // The new elements have the event's marking, so earlier authors lose their access only if that is TLP:RED.
-    let is_red = patch.part.view.units().first().is_none_or(|container| container.marking.tlp == Tlp::Red);
-    let earlier = if is_red { Vec::new() } else { earlier_authors(&entry.contribution, after) };
     let account = reader.account.id;
     let contribution = Contribution {
         version,
@@ -53,7 +49,8 @@ pub(super) fn append(
         account,
         since: now,
         state: ContributionStatus::Draft,
-        authors: Some(with_editor(earlier, account, saw_all)),
+        // As after a merge: a new attribute is marked with a role, unlike its event, which ends the access of other authors.
+        authors: Some(Vec::from_iter(saw_all.then_some(account))),
         source_version: None,
         ..entry.contribution
     };

@@ -100,7 +100,7 @@ pub(super) fn lock_own_event(
 }
 
 /// An event's authors before a change. `after` is its newest released version, which has no authors if an operator published it.
-pub(super) fn earlier_authors(contribution: &Contribution, after: Option<ObjectVersion>) -> Vec<AccountId> {
+fn earlier_authors(contribution: &Contribution, after: Option<ObjectVersion>) -> Vec<AccountId> {
     let is_theirs = contribution.state != ContributionStatus::Published || contribution.published == after;
     if is_theirs { contribution.authors().to_vec() } else { Vec::new() }
 }

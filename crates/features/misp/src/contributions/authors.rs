@@ -14,13 +14,6 @@ use super::Contributions;
 /// Maximum authors per event. The earliest are dropped first.
 const AUTHORS_MAX: usize = 16;
 
-/// Makes `editor` the newest author if it saw the whole event, and otherwise removes it.
-pub(crate) fn with_editor(mut authors: Vec<AccountId>, editor: AccountId, saw_all: bool) -> Vec<AccountId> {
-    authors.retain(|author| *author != editor);
-    authors.extend(saw_all.then_some(editor));
-    authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
-}
-
 impl Contributions {
     /// The authors after a change by `editor`, who is one of them if `saw_all`. Earlier authors stay unless the change adds restricted
     /// content that they have not seen.
@@ -40,7 +33,8 @@ impl Contributions {
                 authors.clear();
             }
         }
-        with_editor(authors, editor, saw_all)
+        authors.extend(saw_all.then_some(editor));
+        authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
     }
 
     /// Hashes of the event's parts that are TLP:RED or marked differently from the event.

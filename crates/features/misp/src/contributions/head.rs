@@ -102,7 +102,7 @@ impl DraftHead {
         let numbered = members.iter().zip(self.next..);
         let positions: HashMap<ObjectUuid, u32> =
             numbered.filter_map(|(member, position)| Some((member.uuid?, position))).collect();
-        let marking = units.first().map(|container| container.marking.clone());
+        let unrestricted = units.first().map(|container| DraftProfile::unrestricted_markings(&container.marking));
         let mut terms = DraftTermCollector::default();
         let mut restricted = HashSet::new();
         for unit in units.iter() {
@@ -110,7 +110,7 @@ impl DraftHead {
             let Some(position) = member.and_then(|uuid| positions.get(&uuid).copied()).or(otherwise) else { continue };
             terms.add(&unit, position);
             self.fields += unit.attributes.len() as u64;
-            restricted.extend(member.filter(|_| Some(&unit.marking) != marking.as_ref()));
+            restricted.extend(member.filter(|_| unrestricted.as_ref().is_none_or(|all| !all.contains(&unit.marking))));
         }
         self.terms.merge(&terms.finish());
         restricted

@@ -19,7 +19,6 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use authors::with_editor;
 pub(crate) use contribution::Result;
 pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus, DraftLayout};
 pub(crate) use documents::DraftPart;

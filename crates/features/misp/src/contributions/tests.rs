@@ -140,7 +140,7 @@ async fn restrictions_reach_elements_in_other_chunks_and_later_additions() {
 async fn a_draft_of_a_published_event_stores_only_its_additions() {
     let hub = Hub::with_event(true).await;
     hub.change("attributes/add", attribute(SIZE)).await;
-    let object = json!({ "name": "domain-ip", "Attribute": [{ "type": "domain", "value": "Object.example.org" }] });
+    let object = json!({ "name": "domain-ip", "Attribute": [{ "type": "domain", "object_relation": "domain", "value": "Object.example.org" }] });
     let unique = format!("/objects/add/{EVENT}/breakOnDuplicate:1");
     hub.post(&hub.author, &unique, object.clone()).await;
     let again = hub.hub.post(&hub.author, &unique, "application/json", object.to_string()).await;
