@@ -16,6 +16,8 @@ use crate::intake::IntakeError;
 
 /// The tag of every edition. It is outside the namespace `cresset:`, where earlier releases hold objects with unknown tags.
 pub const FEED_TAG: &str = "cresset-feed";
+/// The format in which editions are published.
+pub const EDITION_MEDIA_TYPE: &str = crate::misp::MISP_MEDIA_TYPE;
 
 const NAME_BYTES_MAX: usize = 64;
 /// `#` sorts before letters, so the header stays in front when an edit sorts the event's keys.

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-mod markings;
+mod markings_fixture;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

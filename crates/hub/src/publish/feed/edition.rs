@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_interop::feed::Edition;
-use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRecord;
@@ -61,7 +60,7 @@ impl Publisher {
                 service.claim(&OwnershipClaim {
                     organisation,
                     object: uuid,
-                    media_type: MISP_MEDIA_TYPE,
+                    media_type: EDITION_MEDIA_TYPE,
                     version: None,
                 })
             })
