@@ -13,7 +13,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use minicbor::{Decode, Encode};
 
-use super::term::{ActivityTermKey, is_compared, stable_hash};
+use super::term::{ActivityTermKey, hash, is_compared};
 use crate::audience::ReportMarking;
 
 /// The tag of a shared situation report. Values that it quotes from other objects are not counted again.
@@ -102,7 +102,7 @@ impl Extract for ActivityExtract {
 
 impl IndicatorRow {
     fn of(indicator: Indicator) -> Self {
-        let values = indicator.observables.iter().map(|it| (stable_hash(&it.key()), is_compared(&indicator, it)));
+        let values = indicator.observables.iter().map(|it| (hash(it), is_compared(&indicator, it)));
         Self {
             label: ReportMarking::of(&indicator.marking),
             has_comment: indicator.comment.is_some(),

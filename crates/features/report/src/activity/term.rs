@@ -7,7 +7,6 @@ use cresset_interop::benign::is_checked;
 use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, TopicKind};
-use cresset_protocol::domain;
 
 const KIND_SHIFT: u32 = 54;
 const CVE_NUMBER_BITS: u32 = 40;
@@ -34,7 +33,7 @@ impl ActivityTermKey {
     /// Keys for the values that [are compared](is_compared).
     pub(crate) fn of_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
         let values = indicator.observables.iter().filter(|value| is_compared(indicator, value));
-        values.map(|value| (Self::of_value(stable_hash(&value.key())), value))
+        values.map(|value| (Self::of_value(hash(value)), value))
     }
 
     pub(super) fn of_value(hash: u64) -> Self {
@@ -45,7 +44,7 @@ impl ActivityTermKey {
     pub(crate) fn of_topic(topic: &Topic) -> Option<Self> {
         match topic.kind {
             TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => {
-                Some(Self::new(TermKeyKind::Topic, stable_hash(topic.key())))
+                Some(Self::new(TermKeyKind::Topic, hash(topic)))
             }
             TopicKind::Vulnerability => Self::of_cve(&topic.name),
             TopicKind::Technique | TopicKind::Product => None,
@@ -111,13 +110,28 @@ pub(super) fn is_compared(indicator: &Indicator, value: &Observable) -> bool {
     indicator.type_name != "link" && is_checked(value)
 }
 
-/// Unlike [`hash`], it is the same in every build, so it can be stored.
-pub(super) fn stable_hash(key: &str) -> u64 {
-    domain::AT_REST.digest(&[b"activity", key.as_bytes()]).first_chunk().copied().map_or(0, u64::from_be_bytes)
-}
-
+/// Extracts and the links in saved reports contain these hashes of values and topics, so they must not change. The standard
+/// library does not guarantee its algorithm (SipHash-1-3 with a zero key), so a test pins the results.
 pub(crate) fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_match_the_links_in_reports_of_0_3_0() {
+        let topic = Topic::parse("actor:Cozy Bear").unwrap();
+        assert_eq!(ActivityTermKey::of_topic(&topic), Some(ActivityTermKey(19_850_153_556_882_479)));
+        for (value, key) in [
+            ("evil.example.org", 1_711_047_055_516_463),
+            ("192.0.2.1", 13_306_405_668_168_957),
+            ("https://example.org/a", 6_813_594_930_284_331),
+        ] {
+            assert_eq!(ActivityTermKey::of_value(hash(&Observable::read(value))), ActivityTermKey(key), "{value}");
+        }
+    }
 }
