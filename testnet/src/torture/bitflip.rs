@@ -29,6 +29,8 @@ const OBJECTS: usize = 30;
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(60);
 /// How long everything may take to come back from peers.
 const BACK_DEADLINE: Duration = Duration::from_secs(120);
+/// How often the hub is stopped to find a moment at which a peer has its whole log.
+const STOPS_MAX: usize = 5;
 /// The hint that a hub must log if a damaged database prevents it from starting.
 const ADVICE: &str = "cresset log fsck";
 
@@ -126,11 +128,30 @@ impl BitflipTest<'_> {
         self.network.wait_until_equal()?;
         self.shows_all(&promises)?;
         self.subject.hub().backup(&self.backups)?;
-        self.network.stop(VICTIM)?;
+        self.stop_when_replicated()?;
         let flips = rot::flip(&self.subject.site().data().join("db"), FLIPS, random)?;
         let round = self.survive(own, &promises, number);
         let round = round.with_context(|| format!("changed bytes: {}", flips.join(" ")))?;
         Ok(Round { flips, received, ..round })
+    }
+
+    /// Stops the hub with every signed leaf at a peer. Hubs also write leaves in the background, and one that is signed during the
+    /// stop reaches nobody. A hub that then loses it must refuse to sign, because it could fork its log.
+    fn stop_when_replicated(&mut self) -> Result<()> {
+        // The hub writes this file before it signs new leaves.
+        let fence = self.subject.site().data().join("fence/prov-1.fence");
+        let read_fence = || std::fs::read(&fence).with_context(|| format!("cannot read `{}`", fence.display()));
+        for _ in 0..STOPS_MAX {
+            let before = read_fence()?;
+            self.network.wait_until_equal()?;
+            self.network.stop(VICTIM)?;
+            if read_fence()? == before {
+                return Ok(());
+            }
+            self.network.restart(VICTIM)?;
+            self.network.wait_until_connected()?;
+        }
+        bail!("the hub signed new leaves during each of {STOPS_MAX} stops")
     }
 
     /// Starts the hub on the damaged database, repairs it, and checks that it recovers and signs again.
@@ -147,7 +168,7 @@ impl BitflipTest<'_> {
         let restored = self.come_back(promises)? == BackupOnlyLoss::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
         if restored {
-            self.network.stop(VICTIM)?;
+            self.stop_when_replicated()?;
             std::fs::remove_dir_all(self.subject.site().data().join("db"))?;
             self.subject.hub().restore(&self.backups)?;
             ensure!(self.come_back(promises)? == BackupOnlyLoss::Nothing, "something is missing after the restore");
