@@ -1,5 +1,7 @@
 //! The first answers that cover the whole pool, after a restart and after a change of policy.
 
+use std::time::Duration;
+
 use anyhow::Result;
 
 use super::pair::{DEADLINE, HubPair, RECIPIENT};
@@ -12,6 +14,7 @@ use crate::load::console::COUNTED;
 /// Targets for the situation page.
 const PAGE_S_MAX: f64 = 10.0;
 const MEMORY_MIB_MAX: f64 = 256.0;
+const CONFIRMATION_DEADLINE: Duration = Duration::from_secs(60);
 
 const POLICY: &str = r#"@id("nothing-from-estonia")
 @words("a benchmark: objects from Estonia are not served")
@@ -33,10 +36,10 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     let policies = hub.site.directory.join("benchmark-policies");
     std::fs::create_dir(&policies)?;
     std::fs::write(policies.join("benchmark.cedar"), POLICY)?;
-    let after_policy_ms = time_ms(|| {
-        hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0])?;
-        show_page()
-    })?;
+    let adopt = || hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
+    // A restarted hub refuses the change until a peer has confirmed its log.
+    let adopt_ms = eventually("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))?;
+    let after_policy_ms = adopt_ms + time_ms(show_page)?;
     Ok(vec![
         Figure::new("start, until the first search", start_ms / 1e3, " s"),
         Figure::new("start, until the situation page", after_start_ms / 1e3, " s").beside(PAGE_S_MAX, "at most"),
