@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Scores campaigns.py and suggest.py beside their baselines, on public data. docs/performance.md has the method and the results."""
+"""Scores campaigns.py and suggest.py beside their baselines, on public data. docs/accuracy.md has the method and the results."""
 
 import argparse
 import json
