@@ -1,285 +1,54 @@
-"""Checks two hubs against two real MISP servers: MISP A pushes an event to hub A, and MISP B pulls it from hub B.
+"""Checks two hubs against two real MISP servers: one pushes to its hub, and the other pulls from the other hub.
 
-Both servers must then hold the same, field by field, and later deletions and a later TLP:RED must reach B.
-Use test servers: the check adds an organisation, a sharing group, a cluster and events to them, and changes no setting.
+Use test servers: the checks add an organisation, a sharing group, a cluster and events to them, and change no setting.
 See docs/contributing/testnet.md.
 """
 
 import argparse
-import base64
-import json
-import ssl
-import sys
-import time
-import urllib.error
-import urllib.request
-import uuid
-from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from pathlib import Path
-from typing import Any
 
-Json = dict[str, Any]
+from real_misp_feed import LOST_EDITIONS, FeedCheck
+from real_misp_fields import FieldCheck
+from real_misp_large import ATTRIBUTES_MIN, LargeEventCheck
+from real_misp_route import Api
 
-ARRIVAL_SECONDS_MAX = 90
-THREAT_ACTORS = "698774c7-8022-42c4-917f-8d6e4f06ada3"
-DOMAIN_IP_TEMPLATE = "43b3b146-77eb-4931-b4cc-b66c60f28734"
-# What each server says for itself.
-LOCAL_FIELDS = {
-    "id",
-    "event_id",
-    "object_id",
-    "referenced_id",
-    "attribute_id",
-    "org_id",
-    "orgc_id",
-    "sharing_group_id",
-    "user_id",
-    "Org",
-    "local",
-    "locked",
-    "publish_timestamp",
-    "event_creator_email",
-    "RelatedEvent",
-    # Compared separately.
-    "Sighting",
-    "Galaxy",
-}
+CHECKS = ("fields", "large", "feed")
 
 
-class Api:
-    """MISP's API, at a MISP server or a hub."""
-
-    def __init__(self, url: str, key_file: str, ca_file: str) -> None:
-        self.url, self.key, self.ca = url.rstrip("/"), Path(key_file).read_text().strip(), Path(ca_file)
-        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca_file))
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
-
-    def find(self, path: str, body: Json | None = None) -> Any:
-        """Returns the response, or None for 404."""
-        headers = {"Authorization": self.key, "Accept": "application/json", "Content-Type": "application/json"}
-        data = None if body is None else json.dumps(body).encode()
-        try:
-            with self.opener.open(urllib.request.Request(f"{self.url}/{path}", data, headers), timeout=300) as response:
-                return json.load(response)
-        except urllib.error.HTTPError as error:
-            if error.code == 404:
-                return None
-            sys.exit(f"{self.url}/{path}: {error.code} {error.read()[:500]!r}")
-
-    def call(self, path: str, body: Json | None = None) -> Any:
-        response = self.find(path, body)
-        if response is None:
-            sys.exit(f"{self.url}/{path}: 404")
-        return response
-
-    def event(self, event: str) -> Json:
-        found = self.find(f"events/view/{event}/deleted[]:0/deleted[]:1")
-        return dict(found["Event"]) if found else {}
-
-    def connect(self, hub: "Api", cleanup: ExitStack, options: Json) -> Json:
-        """Adds a hub as a remote server, until `cleanup` ends."""
-        remote = hub.call("servers/getVersion")["uuid"]
-        if self.find(f"organisations/view/{remote}") is None:
-            self.call("admin/organisations/add", {"name": f"Hub {remote[:8]}", "uuid": remote, "local": 0})
-        owner = self.call(f"organisations/view/{remote}")["Organisation"]["id"]
-        certificate = base64.b64encode(hub.ca.read_bytes()).decode()
-        fields = {"name": "Cresset check", "url": hub.url, "authkey": hub.key, "remote_org_id": owner}
-        server = self.call("servers/add", {**fields, "submitted_cert": certificate, **options})["Server"]
-        cleanup.callback(self.call, f"servers/delete/{server['id']}", {})
-        return {**server, "remote_uuid": remote}
-
-
-class Check:
-    """One run, with names of its own."""
-
-    def __init__(self, a: Api, b: Api, hub_a: Api, hub_b: Api, cleanup: ExitStack) -> None:
-        self.a, self.b, self.run = a, b, uuid.uuid4().hex[:8]
-        self.tag = a.call("tags/add", {"name": f"cresset-check:{self.run}"})["Tag"]
-        # Only the events of this run are pushed.
-        rules = json.dumps({"tags": {"OR": [self.tag["id"]], "NOT": []}, "orgs": {"OR": [], "NOT": []}})
-        push = {"push": 1, "push_sightings": 1, "push_galaxy_clusters": 1, "push_rules": rules}
-        self.hub_at_a = a.connect(hub_a, cleanup, push)
-        self.hub_at_b = b.connect(hub_b, cleanup, {"pull": 1, "pull_galaxy_clusters": 1})
-
-    def value(self, name: str) -> str:
-        return f"{name}.{self.run}.example.org"
-
-    def attribute(self, name: str, **fields: Any) -> Json:
-        known = {"uuid": self.uuid(name), "type": "domain", "category": "Network activity", "distribution": 5}
-        return {**known, "value": self.value(name), "to_ids": True, "comment": "Grüße", **fields}
-
-    def uuid(self, name: str) -> str:
-        return str(uuid.uuid5(uuid.NAMESPACE_DNS, self.value(name)))
-
-    def sharing_group(self, group: str) -> str:
-        """The sharing group at A, with both organisations and the hub in it."""
-        members = [server.call("users/view/me")["Organisation"] for server in (self.a, self.b)]
-        members.append(self.a.call(f"organisations/view/{self.hub_at_a['remote_uuid']}")["Organisation"])
-        listed = [{"uuid": member["uuid"], "name": member["name"], "extend": 0} for member in members]
-        if all(one["SharingGroup"]["uuid"] != group for one in self.a.call("sharing_groups/index")["response"]):
-            fields = {"uuid": group, "name": f"Check {group[:8]}", "releasability": "Members", "roaming": 1}
-            self.a.call("sharing_groups/add", {**fields, "SharingGroupOrg": listed})
-        return str(self.a.call(f"sharing_groups/view/{group}")["SharingGroup"]["id"])
-
-    def cluster(self) -> Json:
-        fields = {"value": f"Actor {self.run}", "description": "Fictional", "source": "check", "distribution": 2}
-        elements = [{"key": "synonyms", "value": f"Alias {self.run}"}]
-        cluster = self.a.call(f"galaxy_clusters/add/{THREAT_ACTORS}", {**fields, "GalaxyElement": elements})
-        self.a.call(f"galaxy_clusters/publish/{cluster['GalaxyCluster']['id']}", {})
-        return dict(cluster["GalaxyCluster"])
-
-    def add_event(self, name: str, tags: list[str], **fields: Any) -> str:
-        labels = [{"name": tag} for tag in [*tags, self.tag["name"]]]
-        event = {"uuid": self.uuid(name), "info": f"sync check {self.run} {name}", "Tag": labels, **fields}
-        self.a.call("events/add", {"Event": event})
-        return self.uuid(name)
-
-    def publish(self, event: str, what: str, has_arrived: Callable[[Json], bool]) -> Json:
-        """Publishes at A, which pushes, and lets B pull until the change is there."""
-        self.a.call(f"events/publish/{event}", {})
-        deadline = time.monotonic() + ARRIVAL_SECONDS_MAX
-        while time.monotonic() < deadline:
-            self.b.call(f"servers/pull/{self.hub_at_b['id']}/full")
-            copy = self.b.event(event)
-            if copy and has_arrived(copy):
-                print(f"ok: {what}")
-                # MISP's timestamps count seconds.
-                time.sleep(2)
-                return copy
-            time.sleep(2)
-        sys.exit(f"FAILED: {what}\n{json.dumps(self.b.event(event), indent=1)}")
-
-    def is_gone(self, *names: str) -> Callable[[Json], bool]:
-        return lambda copy: not any(self.value(name) in json.dumps(copy) for name in names)
-
-    def main_event(self, group: str) -> None:
-        cluster = self.cluster()
-        in_object = [self.attribute(name, object_relation="domain") for name in ("in-object", "also-in-object")]
-        reference = {"referenced_uuid": self.uuid("stays"), "relationship_type": "related-to", "comment": "seen with"}
-        template = {"template_uuid": DOMAIN_IP_TEMPLATE, "template_version": 9, "meta-category": "network"}
-        data = base64.b64encode(bytes(range(256)) * 64).decode()
-        event = self.add_event(
-            "main",
-            ["tlp:green", "PAP:GREEN", cluster["tag_name"]],
-            distribution=2,
-            Attribute=[
-                self.attribute("stays", first_seen="2026-01-02T03:04:05Z", Tag=[{"name": "check:removed-later"}]),
-                self.attribute("turns-red", distribution=2),
-                self.attribute("soft-deleted"),
-                self.attribute("hard-deleted"),
-                self.attribute("for-the-group", distribution=4, sharing_group_id=group),
-                self.attribute("held", Tag=[{"name": "tlp:red"}]),
-                self.attribute("file", type="attachment", category="External analysis", value="notes.bin", data=data),
-            ],
-            Object=[
-                {
-                    **template,
-                    "uuid": self.uuid("object"),
-                    "name": "domain-ip",
-                    "description": "A domain and its addresses",
-                    "distribution": 5,
-                    "Attribute": in_object,
-                    "ObjectReference": [reference],
-                }
-            ],
-            EventReport=[{"uuid": self.uuid("report"), "name": "Analysis", "content": "# Loader", "distribution": 5}],
-        )
-        sighting = self.a.call(f"sightings/add/{self.uuid('stays')}", {"source": "sensor"})["Sighting"]
-
-        def is_complete(copy: Json) -> bool:
-            return sighting["uuid"] in json.dumps(copy) and bool(self.b.find(f"galaxy_clusters/view/{cluster['uuid']}"))
-
-        self.compare(event, self.publish(event, "the event, its sighting and its cluster arrive", is_complete))
-        theirs = self.b.call(f"galaxy_clusters/view/{cluster['uuid']}")["GalaxyCluster"]
-        elements = [(element["key"], element["value"]) for element in theirs["GalaxyElement"]]
-        if (theirs["value"], elements) != (cluster["value"], [("synonyms", f"Alias {self.run}")]):
-            sys.exit(f"FAILED: the cluster differs: {theirs}")
-        self.change(event)
-
-    def change(self, event: str) -> None:
-        def is_deleted(copy: Json) -> bool:
-            return any(one["uuid"] == self.uuid("soft-deleted") and one["deleted"] for one in copy["Attribute"])
-
-        self.a.call(f"attributes/delete/{self.uuid('soft-deleted')}", {})
-        self.publish(event, "a soft deletion arrives", is_deleted)
-        self.a.call(f"attributes/delete/{self.uuid('hard-deleted')}/1", {})
-        self.a.call(f"attributes/delete/{self.uuid('also-in-object')}/1", {})
-        self.publish(event, "hard deletions arrive", self.is_gone("hard-deleted", "also-in-object"))
-        self.a.call("tags/removeTagFromObject", {"uuid": self.uuid("stays"), "tag": "check:removed-later"})
-        self.publish(event, "a removed tag goes", lambda copy: "check:removed-later" not in json.dumps(copy))
-        self.a.call("tags/attachTagToObject", {"uuid": self.uuid("turns-red"), "tag": "tlp:red"})
-        self.publish(event, "an attribute that turns TLP:RED goes", self.is_gone("turns-red"))
-        self.a.call(f"objects/delete/{self.uuid('object')}/1", {})
-        # MISP does not advance the event's timestamp for this, so that no server would take the version.
-        self.a.call(f"attributes/add/{event}", self.attribute("added"))
-        self.publish(event, "the values of a deleted object go", self.is_gone("in-object"))
-        self.a.call("tags/attachTagToObject", {"uuid": event, "tag": "tlp:red"})
-
-        def is_empty(copy: Json) -> bool:
-            texts = (f"{self.run}.example.org", f"sync check {self.run}", "# Loader", "notes.bin", '"data": "A')
-            return not any(text in json.dumps(copy) for text in texts)
-
-        self.publish(event, "an event that turns TLP:RED is emptied", is_empty)
-        self.a.call("tags/removeTagFromObject", {"uuid": event, "tag": "tlp:red"})
-        self.publish(event, "it comes back with the label lifted", lambda copy: not self.is_gone("stays")(copy))
-
-    def group_event(self, group: str) -> None:
-        attributes = [self.attribute("amber")]
-        event = self.add_event("group", ["tlp:amber"], distribution=4, sharing_group_id=group, Attribute=attributes)
-        self.compare(event, self.publish(event, "a TLP:AMBER event of the sharing group arrives", lambda _: True))
-
-    def compare(self, event: str, copy: Json) -> None:
-        original = self.a.event(event)
-        held = [one for one in original["Attribute"] if one["uuid"] == self.uuid("held")]
-        original["Attribute"] = [one for one in original["Attribute"] if one not in held]
-        original["attribute_count"] = str(int(original["attribute_count"]) - len(held))
-        ours, theirs = dict(fields_of(original, "")), dict(fields_of(copy, ""))
-        differences = [
-            f"{path}: {ours.get(path)!r:.80} at A, {theirs.get(path)!r:.80} at B"
-            for path in sorted(ours | theirs)
-            if not is_same(path, ours.get(path), theirs.get(path))
-        ]
-        if differences:
-            sys.exit("FAILED: the servers differ\n" + "\n".join(differences))
-        print(f"ok: {len(ours)} fields are the same")
-
-
-def fields_of(value: Any, path: str) -> Iterator[tuple[str, Any]]:
-    """Every scalar with its path; members of lists go by UUID or name."""
-    if isinstance(value, dict):
-        for key, member in value.items():
-            if key not in LOCAL_FIELDS:
-                yield from fields_of(member, f"{path}/{key}")
-    elif isinstance(value, list):
-        for member in value:
-            named = member.get("Organisation", member)
-            yield from fields_of(member, f"{path}/{named.get('uuid') or named.get('name')}")
-    elif value not in (None, ""):
-        yield path, value
-
-
-def is_same(path: str, original: Any, copy: Any) -> bool:
-    # MISP stamps a sharing group when it saves it, and keeps its own name for an organisation that it knows.
-    if path.endswith(("/SharingGroup/modified", "/Organisation/name")):
-        return True
-    # One hop makes "this community" of "connected communities". An element as wide as its event inherits.
-    hops = [("2", "1"), ("2", "5")] if path.endswith("/distribution") else []
-    return bool(original == copy) or (original, copy) in hops
-
-
-def main() -> None:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     for name in ("misp-a", "misp-b", "hub-a", "hub-b"):
         parser.add_argument(f"--{name}", nargs=3, required=True, metavar=("URL", "KEY_FILE", "CA_FILE"))
     parser.add_argument("--group", required=True, metavar="UUID", help="a sharing group that both hubs are in")
+    parser.add_argument("--peer-ports", nargs="+", type=int, metavar="PORT", help="of all hubs, on this machine")
+    parser.add_argument("--attributes", type=int, default=3000, help="size of the large event (default: 3000)")
+    parser.add_argument("--lost", nargs="*", type=int, default=LOST_EDITIONS, help="editions whose pull is lost")
+    parser.add_argument("--only", nargs="+", choices=CHECKS, default=CHECKS, help="the checks to run (default: all)")
     arguments = parser.parse_args()
+    if "large" in arguments.only and not arguments.peer_ports:
+        parser.error("the check `large` needs --peer-ports to measure the traffic between hubs")
+    if arguments.attributes < ATTRIBUTES_MIN:
+        parser.error(f"--attributes must be at least {ATTRIBUTES_MIN}, or the hubs' other traffic hides the event")
+    return arguments
+
+
+def main() -> None:
+    arguments = parse_arguments()
     a, b, hub_a, hub_b = (Api(*one) for one in (arguments.misp_a, arguments.misp_b, arguments.hub_a, arguments.hub_b))
-    with ExitStack() as cleanup:
-        check = Check(a, b, hub_a, hub_b, cleanup)
-        group = check.sharing_group(arguments.group)
-        check.group_event(group)
-        check.main_event(group)
+    print("MISP", " and ".join(server.call("servers/getVersion")["version"] for server in (a, b)))
+    if "fields" in arguments.only:
+        print("fields, from A to B")
+        with ExitStack() as cleanup:
+            FieldCheck(a, b, hub_a, hub_b, cleanup).check(arguments.group)
+    for direction, route in (("A to B", (a, b, hub_a, hub_b)), ("B to A", (b, a, hub_b, hub_a))):
+        if "large" in arguments.only:
+            print(f"large, from {direction}")
+            with ExitStack() as cleanup:
+                LargeEventCheck(*route, cleanup).check(arguments.attributes, arguments.peer_ports)
+        if "feed" in arguments.only:
+            print(f"feed, from {direction}")
+            with ExitStack() as cleanup:
+                FeedCheck(*route, cleanup).check(arguments.lost)
 
 
 if __name__ == "__main__":
