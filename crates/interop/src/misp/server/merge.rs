@@ -176,10 +176,15 @@ impl EventMerger {
     /// Merges an element's fields. If `time` is `None`, only its child elements are updated.
     fn fields(&mut self, pair: ElementVersions<'_, '_>, time: Option<u64>, packed: Option<PackedMembers<'_>>) {
         let ElementVersions { old, new, shown } = pair;
-        if let Some(time) = time {
+        if let Some(time) = time.filter(|_| old.get("timestamp").is_none()) {
             self.out.text("timestamp", &time.to_string());
         }
-        for (key, value) in old.fields().filter(|(key, _)| *key != "timestamp" || time.is_none()) {
+        for (key, value) in old.fields() {
+            // Fields keep their order, or an unchanged element would differ from the last version and be shared again.
+            if let Some(time) = time.filter(|_| key == "timestamp") {
+                self.out.text(key, &time.to_string());
+                continue;
+            }
             let change = new.get(key);
             let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
             if shown.is_to_server && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {

@@ -230,3 +230,22 @@ fn what_is_older_or_no_event_changes_nothing() {
         assert!(matches!(refused(wrong), MergeError::Unreadable(_)), "{wrong}");
     }
 }
+
+/// A server pushes the whole event for one edit. Only elements with the same bytes stay out of the next version's patch.
+#[test]
+fn a_push_keeps_the_bytes_of_unchanged_elements() {
+    let [event, plain, object, inner, report] = [1, 2, 3, 4, 5].map(uuid);
+    let attribute = |uuid| format!(r#"{{"uuid":"{uuid}","type":"domain","timestamp":"900","value":"a.example"}}"#);
+    let [plain, inner] = [plain, inner].map(attribute);
+    let object = format!(r#"{{"uuid":"{object}","name":"domain-ip","timestamp":"900","Attribute":[{inner}]}}"#);
+    let report = format!(r#"{{"uuid":"{report}","name":"report","timestamp":"900","content":"text"}}"#);
+    let lists = format!(r#""Attribute":[{plain}],"Object":[{object}],"EventReport":[{report}]"#);
+    let [before, pushed] = [1_000, 1_500].map(|time| {
+        let head =
+            format!(r#""uuid":"{event}","info":"at {time}","timestamp":"{time}","Tag":[{{"name":"tlp:green"}}]"#);
+        format!(r#"{{"Event":{{{head},{lists}}}}}"#)
+    });
+    let shown = serve(serde_json::from_str(&before).unwrap());
+    let merged = merge(before.as_bytes(), pushed.as_bytes(), UpdateSender::Server(&shown), STAMP).unwrap();
+    assert_eq!(String::from_utf8(merged.document).unwrap(), pushed);
+}
