@@ -105,7 +105,7 @@ impl Catalog {
         since: UnixSeconds,
         mut visit: impl FnMut(ExtractId, &[u8]) -> Result<bool>,
     ) -> Result<()> {
-        // Reading and decrypting take about as long as the caller's work, so a second thread does them. It inherits the priority.
+        // Reading and decrypting are a large part of a scan, so a second thread does them. It inherits the priority.
         std::thread::scope(|scope| {
             let (sender, pages) = sync_channel(PAGES_AHEAD);
             let read = move || self.extract_pages(kind, since).all(|page| sender.send(page).is_ok());
