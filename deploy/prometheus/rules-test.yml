@@ -21,9 +21,9 @@ tests:
       - {series: 'cresset_peer_log_stale{peer="ee"}', values: 0+0x3000}
       - {series: 'cresset_replication_lag_leaves', values: 0+0x3000}
       - {series: 'cresset_envelopes_missing', values: 0+0x3000}
-      - {series: 'cresset_deadline_level{kind="roster"}', values: 0+0x3000}
-      - {series: 'cresset_deadline_level{kind="certificate"}', values: 0+0x3000}
-      - {series: 'cresset_deadline_level{kind="issuing_service"}', values: 0+0x3000}
+      - {series: 'cresset_deadline_level{kind="roster",subject=""}', values: 0+0x3000}
+      - {series: 'cresset_deadline_level{kind="certificate",subject=""}', values: 0+0x3000}
+      - {series: 'cresset_deadline_level{kind="issuing_service",subject=""}', values: 0+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 0+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 0+0x3000}
@@ -62,9 +62,9 @@ tests:
       - {series: 'cresset_peer_log_stale{peer="ee"}', values: 1+0x3000}
       - {series: 'cresset_replication_lag_leaves', values: 5+0x3000}
       - {series: 'cresset_envelopes_missing', values: 0+0x3000}
-      - {series: 'cresset_deadline_level{kind="roster"}', values: 1+0x3000}
-      - {series: 'cresset_deadline_level{kind="certificate"}', values: 1+0x3000}
-      - {series: 'cresset_deadline_level{kind="issuing_service"}', values: 1+0x3000}
+      - {series: 'cresset_deadline_level{kind="roster",subject=""}', values: 1+0x3000}
+      - {series: 'cresset_deadline_level{kind="certificate",subject=""}', values: 1+0x3000}
+      - {series: 'cresset_deadline_level{kind="issuing_service",subject=""}', values: 1+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 1+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 1+0x3000}
