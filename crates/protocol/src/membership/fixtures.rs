@@ -43,9 +43,10 @@ impl SignatureVerifier for FakeVerifier {
 }
 
 pub(super) fn stretch<const N: usize>(key: &[u8], message: &[u8]) -> [u8; N] {
+    let prefix = Sha256::new_with_prefix(key).chain_update(message);
     let mut out = [0; N];
     for (i, chunk) in out.chunks_mut(32).enumerate() {
-        let block = Sha256::new_with_prefix(key).chain_update(message).chain_update([i as u8]).finalize();
+        let block = prefix.clone().chain_update([i as u8]).finalize();
         chunk.copy_from_slice(&block[..chunk.len()]);
     }
     out
