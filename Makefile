@@ -7,7 +7,7 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/debug
 OPTIMISED_BIN := $(CARGO_TARGET_DIR)/release
 CARGO_QUICK := . .ci/env.bash && cargo
-CARGO_OPTIMISED := env -u ROCKSDB_LIB_DIR -u JEMALLOC_OVERRIDE cargo
+CARGO_OPTIMISED := env -u ROCKSDB_LIB_DIR -u JEMALLOC_OVERRIDE -u AWS_LC_SYS_NO_JITTER_ENTROPY cargo
 WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 

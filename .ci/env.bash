@@ -3,6 +3,8 @@
 
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/cresset/target}
 export CRESSET_BIN=${CRESSET_BIN:-$CARGO_TARGET_DIR/debug}
+# Tests start thousands of processes, and each would first collect CPU jitter. The kernel seeds them instead.
+export AWS_LC_SYS_NO_JITTER_ENTROPY=1
 
 cresset_ci=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 [[ :$PATH: == *":$cresset_ci/bin:"* ]] || export PATH=$cresset_ci/bin:/usr/lib/ccache:$PATH
