@@ -4,10 +4,12 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use reqwest::{Method, StatusCode};
 use serde_json::Value;
+use tokio::runtime::Runtime;
 
-use super::{add_account, national_side};
 use crate::hub::Hub;
+use crate::misp::client::Client;
 use crate::process::run as run_program;
 use crate::story::StepReporter;
 
@@ -27,23 +29,36 @@ const CALLERS: [(&str, &str, &str); 3] = [
     ("fuzz@court.example", "--kind auditor", "fuzzing"),
 ];
 
+/// Schemathesis reuses ids from responses, so these routes can revoke the caller's own key. They are called last.
+const REVOKING_PATHS: &str = "^/accounts/.+/(key|disable)$";
+/// Schemathesis cannot encode CBOR, so it sends those routes arbitrary bytes.
+const HOOKS: &str =
+    "import schemathesis\nschemathesis.serializer.alias('application/cbor', 'application/octet-stream')\n";
+
 pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
-    let (url, certificate) = national_side(hub);
-    let url = url.as_str().unwrap_or_default();
-    let certificate = certificate.as_str().unwrap_or_default();
+    let runtime = Runtime::new()?;
+    let report = directory.join("described.json");
+    std::fs::write(directory.join("hooks.py"), HOOKS)?;
     let mut cases = 0;
     for (name, options, phases) in CALLERS {
-        let key = add_account(hub, name, options)?.key;
-        let report = directory.join("described.json");
-        let mut command = Command::new(python.with_file_name("schemathesis"));
-        command.current_dir(directory).arg("run").arg(format!("{url}/openapi.json"));
-        command.args(["--header", &format!("Authorization: {key}"), "--tls-verify", certificate, "--checks", CHECKS]);
-        command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
-        command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
-        command.args(["--report", "json", "--report-json-path"]).arg(&report);
-        run_program(&mut command, &[0])?;
-        let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
-        cases += count(&report).context("the report does not say how many calls there were")?;
+        let client = Client::with(hub, name, options)?;
+        for filter in ["--exclude-path-regex", "--include-path-regex"] {
+            let status =
+                runtime.block_on(async { client.request(Method::GET, "accounts/assets").send().await })?.status();
+            let is_valid = status.is_success() || status == StatusCode::TOO_MANY_REQUESTS;
+            ensure!(is_valid, "the key of {name} gets {status}, so the calls with it test little");
+            let mut command = Command::new(python.with_file_name("schemathesis"));
+            command.current_dir(directory).env("SCHEMATHESIS_HOOKS", "hooks");
+            command.arg("run").arg(format!("{}/openapi.json", client.url)).args([filter, REVOKING_PATHS]);
+            command.args(["--header", &format!("Authorization: {}", client.key), "--checks", CHECKS]);
+            command.arg("--tls-verify").arg(hub.site.certificate());
+            command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
+            command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
+            command.args(["--report", "json", "--report-json-path"]).arg(&report);
+            run_program(&mut command, &[0])?;
+            let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
+            cases += count(&report).context("the report does not say how many calls there were")?;
+        }
     }
     ensure!(cases >= CASES_MIN, "only {cases} calls");
     story.say(&format!("{cases} calls: no failure of the server, and every answer as described."));
