@@ -105,12 +105,16 @@ impl EventReader<'_> {
         }
         let previous = self.previous_fetch(&uuid, &fetched)?;
         let state = self.state(&newest, grant.as_ref())?;
-        let served = LastFetch::next(previous, state, self.now().0, |version| history.restricts_after(version));
+        let mut served = LastFetch::next(previous, state, self.now().0, |version| history.restricts_after(version));
+        if self.has_view_changed(previous, &versions)? {
+            // Other rights turn other elements of the fetched version into deletions, which the server was never sent.
+            served.repeated = None;
+        }
         if let Some((from, timestamp)) = served.restamp {
             if versions.is_empty() {
                 history.add(served_version(&newest), false, portions());
             }
-            history.restamp(ObjectVersion(from), timestamp);
+            history.restamp_repeating(ObjectVersion(from), timestamp, served.repeated.unwrap_or(timestamp));
         }
         self.record_served(&uuid, previous, served);
         if !newest.is_withdrawn {
@@ -145,18 +149,19 @@ impl EventReader<'_> {
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
-        // A feed has thousands of pruned editions. Only those that this server holds tell it anything.
+        // A feed has thousands of pruned editions. Only those that this server may hold tell it anything. That includes an old
+        // edition that was spared: without its successors, its deletions would look new after each pruning.
         let last_pruned = if has_withdrawn { self.objects.last_pruned(event)? } else { None };
         let mut versions = versions.to_vec();
         versions.retain(|handle| {
             let version = handle.object.version;
-            !handle.is_withdrawn || Some(version) > last_pruned || outlines.iter().any(|(of, _)| *of == version)
+            Some(version) > last_pruned || outlines.iter().any(|(of, _)| *of == version)
         });
         let mut versions = replayed(&versions).iter().peekable();
         while let Some(handle) = versions.next() {
             let version = handle.object.version;
             let was_fetched = fetched.contains(&handle.object.version);
-            let seconds = ObjectVersion(in_seconds(version.0));
+            let seconds = ObjectVersion(in_seconds(first_sent_in(version, fetched).0));
             if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
                 history.add_outline(seconds, outline);
             } else if was_fetched || !is_converted(handle) {
@@ -165,7 +170,9 @@ impl EventReader<'_> {
                 let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
                 history.add(seconds, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
             }
-            if handle.is_withdrawn && versions.peek().is_none_or(|next| !next.is_withdrawn) {
+            // Pruning removes no values; the next edition does.
+            let is_pruned = Some(version) <= last_pruned;
+            if handle.is_withdrawn && !is_pruned && versions.peek().is_none_or(|next| !next.is_withdrawn) {
                 history.add(served_version(handle), false, std::iter::empty());
             }
         }
@@ -296,6 +303,13 @@ impl MispEventService {
 
 fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
     format!("{account}/{}", event.hyphenated())
+}
+
+/// The version in which a server was first sent the changes of `version`, which it may have skipped between two fetches. Dating
+/// deletions by it keeps their timestamps the same after a skipped edition is pruned.
+fn first_sent_in(version: ObjectVersion, fetched: &[ObjectVersion]) -> ObjectVersion {
+    let next = fetched.iter().copied().filter(|one| *one >= version).min();
+    next.filter(|_| fetched.iter().any(|one| *one < version)).unwrap_or(version)
 }
 
 /// The version to serve. A withdrawn version is incremented, because a server accepts its tombstone only if it is newer.

@@ -13,8 +13,8 @@ use cresset_provenance::StoreError;
 use super::caches::{ServedCopyId, copy_row};
 use super::{EventReader, MispEventService};
 
-/// How many outlines of a feed's pruned editions are kept for one account. More than one, because a pull can fail.
-const PRUNED_OUTLINES_MAX: usize = 4;
+/// How many earlier versions keep their outlines for one account. A pull can fail, so the server may still hold one of those.
+const EARLIER_OUTLINES_MAX: usize = 4;
 
 impl MispEventService {
     /// The names of the accounts whose server has fetched an event, each with the newest version served to it.
@@ -62,13 +62,15 @@ impl EventReader<'_> {
         let new = outlines.stored.get(&copy_row(event, &copy))?.is_none().then(outline);
         let versions = self.objects.versions(event)?;
         let last_pruned = self.objects.last_pruned(event)?;
-        let held = outlines.copies(&row)?.into_iter().map(|(version, _)| version);
-        let pruned = BTreeSet::from_iter(held.filter(|version| Some(ObjectVersion(*version)) <= last_pruned));
-        let outdated = pruned.into_iter().nth_back(PRUNED_OUTLINES_MAX);
-        // A new version carries tombstones for earlier ones, so keep only outlines of withdrawn versions, in case this pull fails.
+        let held = BTreeSet::from_iter(outlines.copies(&row)?.into_iter().map(|(version, _)| version));
+        let outdated = held.into_iter().nth_back(EARLIER_OUTLINES_MAX);
+        // Withdrawn versions keep their outlines longer. Pruned and expired ones look withdrawn too, but a feed has thousands.
+        let withdrawn = versions
+            .iter()
+            .filter(|one| one.is_withdrawn && Some(one.object.version) > last_pruned && !one.has_expired(self.now()));
+        let withdrawn = BTreeSet::from_iter(withdrawn.map(|one| one.object.version.0));
         let is_needed = |(version, _): &ServedCopyId| {
-            let is_withdrawn = versions.iter().any(|one| one.is_withdrawn && one.object.version.0 == *version);
-            *version == copy.0 || (is_withdrawn && Some(*version) > outdated)
+            *version == copy.0 || Some(*version) > outdated || withdrawn.contains(version)
         };
         let _writing = outlines.writing.lock();
         new.map_or(Ok(()), |outline| outlines.stored.set(&copy_row(event, &copy), outline.as_bytes()))?;

@@ -46,6 +46,9 @@ pub(super) struct LastFetch {
     /// `(version, timestamp)`: elements changed in that version or later are served with that timestamp.
     #[n(2)]
     pub(super) restamp: Option<(u64, u64)>,
+    /// The timestamp that the fetch before gave to the deletions of `restamp`'s version; 0 if they had their own.
+    #[n(3)]
+    pub(super) repeated: Option<u64>,
 }
 
 /// An account's last fetch of every event, loaded to build one list.
@@ -54,7 +57,7 @@ pub(crate) struct LastFetches(HashMap<ObjectUuid, LastFetch>);
 
 impl LastFetch {
     fn first(state: ServedState) -> Self {
-        Self { state, timestamp: in_seconds(state.version), restamp: None }
+        Self { state, timestamp: in_seconds(state.version), restamp: None, repeated: None }
     }
 
     fn of_version(version: u64) -> Self {
@@ -80,10 +83,15 @@ impl LastFetch {
         let fetched = in_seconds(before.version);
         let overrides = state.view.is_none() || version < after || restricts_after(ObjectVersion(fetched));
         let timestamp = if overrides { version.max(after).max(now) } else { version };
-        // If the server's copy was emptied, or policy changed, any element may be missing there: give all a new timestamp.
-        let from = if before.view.is_none() || before.version == state.version { 0 } else { fetched };
+        // If the server's copy is or was emptied, or policy changed, any element may be wrong there: give all a new timestamp.
+        let from =
+            if state.view.is_none() || before.view.is_none() || before.version == state.version { 0 } else { fetched };
         // Once restamped, elements are ahead of the author's timestamps, so later updates must be restamped too.
-        Self { state, timestamp, restamp: (overrides || previous.restamp.is_some()).then_some((from, timestamp)) }
+        let restamp = (overrides || previous.restamp.is_some()).then_some((from, timestamp));
+        // Versions that are finer than seconds can share `from`, so the server may not have been sent all of its deletions.
+        let was_sent = from == before.version && before.view != Some(UNKNOWN_VIEW);
+        let repeated = was_sent.then(|| previous.restamp.map_or(0, |(_, timestamp)| timestamp));
+        Self { state, timestamp, restamp, repeated }
     }
 }
 
@@ -146,6 +154,18 @@ impl EventReader<'_> {
         })
     }
 
+    /// Whether the account fetched one of the `superseded` versions last, and may now see other parts of it than then.
+    pub(super) fn has_view_changed(
+        &self,
+        previous: Option<LastFetch>,
+        superseded: &[ObjectHandle],
+    ) -> Result<bool, StoreError> {
+        let Some(LastFetch { state, .. }) = previous else { return Ok(false) };
+        let fetched = superseded.iter().find(|handle| !handle.is_withdrawn && handle.object.version.0 == state.version);
+        let Some(fetched) = fetched else { return Ok(false) };
+        Ok(self.objects.superseded_grant(fetched)?.as_ref().map(ReadGrant::digest) != state.view)
+    }
+
     /// The account's last fetch of an event. Falls back to the `fetched` versions if there is no record.
     pub(super) fn previous_fetch(
         &self,
@@ -205,6 +225,19 @@ mod tests {
 
     fn state(version: u64, view: Option<u64>) -> ServedState {
         ServedState { version, view, sightings: 0 }
+    }
+
+    #[test]
+    fn deletions_are_repeated_with_the_timestamp_of_the_fetch_before() {
+        let fetch = |previous, version, now| LastFetch::next(previous, state(version, Some(7)), now, |_| true);
+        let second = fetch(Some(fetch(None, 10, 15)), 20, 25);
+        let third = fetch(Some(second), 30, 35);
+        assert_eq!((second.repeated, third.restamp, third.repeated), (Some(0), Some((20, 35)), Some(25)));
+        assert_eq!((fetch(Some(third), 30, 45), decode(&codec::encode(&third))), (third, Some(third)));
+        assert_eq!(LastFetch::next(Some(third), state(30, Some(8)), 45, |_| false).repeated, None);
+
+        let microseconds = 1_700_000_000_000_001;
+        assert_eq!(fetch(Some(fetch(None, microseconds, NOW)), microseconds + 1, NOW).repeated, None);
     }
 
     #[test]

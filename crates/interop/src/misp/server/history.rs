@@ -135,7 +135,7 @@ impl EventHistory {
         !self.removed.is_empty()
     }
 
-    /// Whether a version after this one removed an element or changed a distribution.
+    /// Whether a version after this one removed or deleted an element, or changed a distribution.
     pub fn restricts_after(&self, version: ObjectVersion) -> bool {
         self.restricted_in > Some(version.0)
     }
@@ -143,8 +143,15 @@ impl EventHistory {
     /// Raises the timestamps of elements changed in version `from` or later (all if 0). Otherwise a server would keep its own copy
     /// of an element that was tagged or edited there in the meantime.
     pub fn restamp(&mut self, from: ObjectVersion, timestamp: u64) {
+        self.restamp_repeating(from, timestamp, timestamp);
+    }
+
+    /// Like [`Self::restamp`], for a server that was already sent the deletions of version `from`, with the timestamp `repeated`.
+    /// They keep it, because MISP lowers an event's attribute count each time that it accepts a deletion.
+    pub fn restamp_repeating(&mut self, from: ObjectVersion, timestamp: u64, repeated: u64) {
         for element in self.elements.values_mut().filter(|element| element.changed_in >= from.0) {
-            element.timestamp = element.timestamp.max(timestamp);
+            let is_repeated = element.was_deleted && element.changed_in == from.0;
+            element.timestamp = element.timestamp.max(if is_repeated { repeated } else { timestamp });
         }
     }
 
@@ -199,6 +206,9 @@ impl EventHistory {
         if element.content != content {
             element.timestamp = stated.max(element.timestamp.saturating_add(1));
             element.changed_in = self.version;
+            if is_true(fields.get("deleted")) {
+                self.restricted_in = Some(self.version);
+            }
         }
         if std::mem::replace(&mut element.level, level_of(fields)) != element.level {
             self.restricted_in = Some(self.version);
@@ -312,6 +322,10 @@ mod tests {
 
     /// Serves the last of these versions, which are saved at 10, 20 and so on.
     fn served(was_fetched: bool, versions: &[Value]) -> Value {
+        served_after(was_fetched, versions, |_| ())
+    }
+
+    fn served_after(was_fetched: bool, versions: &[Value], change: impl FnOnce(&mut EventHistory)) -> Value {
         let mut history = EventHistory::default();
         let mut last = None;
         for (time, fields) in (10..).step_by(10).zip(versions) {
@@ -321,6 +335,7 @@ mod tests {
             history.add(ObjectVersion(time), was_fetched, [event.clone()].into_iter());
             last = Some(event);
         }
+        change(&mut history);
         let mut text = Vec::new();
         history.write(last.into_iter().map(Ok), &mut text).unwrap();
         // The strict parser refuses a list that is written twice.
@@ -350,6 +365,24 @@ mod tests {
         let event = served(false, &[with.clone(), json!({ "Attribute": [attribute(3)] }), with]);
         let times = [0, 1].map(|position| event["Attribute"][position]["timestamp"].as_str().unwrap());
         assert_eq!((times, event["Attribute"].as_array().unwrap().len()), (["21", "5"], 2));
+    }
+
+    #[test]
+    fn a_repeated_deletion_is_not_newer_than_before() {
+        let editions = [2, 3, 4].map(|first| json!({ "Attribute": (first..5).map(attribute).collect::<Vec<_>>() }));
+        let event = served_after(true, &editions, |history| history.restamp_repeating(ObjectVersion(20), 35, 25));
+        let times = [0, 1, 2].map(|position| event["Attribute"][position]["timestamp"].as_str().unwrap());
+        assert_eq!(times, ["25", "35", "5"]);
+    }
+
+    #[test]
+    fn an_authors_soft_deletion_restricts_once() {
+        let mut deleted = attribute(2);
+        deleted["deleted"] = json!(true);
+        let versions = [attribute(2), deleted.clone(), deleted].map(|one| json!({ "Attribute": [one] }));
+        served_after(true, &versions, |history| {
+            assert_eq!([10, 20].map(|version| history.restricts_after(ObjectVersion(version))), [true, false]);
+        });
     }
 
     #[test]

@@ -9,6 +9,7 @@ use cresset_test_support::misp::{self, Role};
 use super::*;
 
 mod formats;
+mod lost_pulls;
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000e1";
 const PULL: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
