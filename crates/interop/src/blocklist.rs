@@ -354,6 +354,27 @@ mod tests {
     }
 
     #[test]
+    fn names_of_files_and_apps_are_not_blocked_as_domains() {
+        for (type_name, value) in [
+            ("email-attachment", "invoice.zip"),
+            ("attachment", "invoice.zip"),
+            ("malware-sample", "invoice.zip"),
+            ("mobile-application-id", "com.example.app"),
+            ("mutex", "bank.example"),
+            ("mutex", "bank.example:443"),
+            ("email-subject", "bank.example"),
+            ("regkey|value", "HKCU\\Run|update.sh"),
+        ] {
+            for syntax in [BlockListSyntax::Text, BlockListSyntax::Rpz] {
+                assert_eq!(written(syntax, type_name, value), "", "{syntax:?} {type_name}");
+            }
+        }
+        for type_name in ["domain", "hostname", "url", "text", "own-type"] {
+            assert_eq!(written(BlockListSyntax::Text, type_name, "invoice.zip"), "invoice.zip\n", "{type_name}");
+        }
+    }
+
+    #[test]
     fn nothing_blocks_local_addresses_wide_networks_or_warned_values() {
         for value in
             ["127.0.0.1", "10.1.2.3", "0.0.0.0/0", "128.0.0.0/1", "255.255.255.255", "::1", "fe80::1", "9.9.9.9"]

@@ -149,8 +149,21 @@ impl Indicator {
 
 pub(crate) fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
     let mut observables = if RULE_TYPES.contains(&type_name) { Vec::new() } else { stated(value_type, value) };
-    observables.retain(|observable| !matches!(observable, Observable::Text(_)));
+    observables.retain(|observable| match observable {
+        Observable::Text(_) => false,
+        Observable::Domain(_) | Observable::Service(Host::Domain(_), _) => can_name_host(type_name, value_type.kind),
+        _ => true,
+    });
     observables
+}
+
+/// Whether a value of this type can be a domain. The attachment `invoice.zip` and the app `com.example.app` only look like one.
+fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
+    use ValueKind::{HostName, IpAddress, Link, Mailbox, TargetMailbox, Text};
+    matches!(kind, HostName | IpAddress | Link | Mailbox | TargetMailbox | Text)
+        || matches!(type_name, "domain" | "domain|ip" | "url" | "uri" | "pattern-in-traffic" | "target-external")
+        // An unknown type says nothing about its values.
+        || default_category(type_name).is_none()
 }
 
 /// Reads a unit as an indicator, if it is one.

@@ -12,7 +12,7 @@ use crate::tables::Table;
 /// Query engines skip file names that begin with `_`.
 pub(super) const MANIFEST: &str = "_manifest.json";
 /// Increment this whenever a code change produces different rows for the same objects.
-pub(super) const FORMAT: u32 = 2;
+pub(super) const FORMAT: u32 = 3;
 /// The part number of each table's empty placeholder file.
 pub(super) const EMPTY: u64 = 0;
 

@@ -84,7 +84,7 @@ pub(crate) struct IndicatorRow {
 
 impl Extract for ActivityExtract {
     const KIND: ExtractKind = ExtractKind::Activity;
-    const REVISION: u8 = 1;
+    const REVISION: u8 = 2;
     const IS_SCANNED: bool = true;
     type Row = ActivityRow;
 
