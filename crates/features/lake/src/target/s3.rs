@@ -24,6 +24,10 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const LISTED_MAX: usize = 1_000_000;
 /// Delays between retries. S3 servers return 500 and 503 even in normal operation.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
+/// Time for a request without content. Until it ends, the status of a lake on a hung server shows neither an error nor a backlog.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// An upload gets one more second for this many bytes.
+const UPLOAD_BYTES_PER_S_MIN: u64 = 64 << 10;
 const CODE_CHARS_MAX: usize = 60;
 
 pub(crate) struct Bucket {
@@ -127,12 +131,13 @@ impl Bucket {
         body: Bytes,
         bytes_max: usize,
     ) -> Result<Vec<u8>, LakeError> {
+        let timeout = REQUEST_TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_S_MIN);
         let send = async {
             let mut pauses = RETRY_PAUSES.into_iter();
             loop {
                 let signed = self.sign(verb, key, query);
                 let request = self.remote.request_with_query(method(verb), key, signed.query()).body(body.clone());
-                let response = self.remote.send(request, bytes_max).await?;
+                let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
                 // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
                 let asked = retry_after(&response.headers).unwrap_or_default();
                 match pauses.next().filter(|pause| response.status.is_server_error() && asked <= *pause) {
