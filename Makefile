@@ -98,7 +98,7 @@ test-long: build softtoken ## every scenario, other people's programs, more seed
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI), nginx
 	@$(WITH_TOKEN) ./.ci/test-clients
 
-test-cluster: optimised ## real databases, object stores, search engines and a Kubernetes API server; ONLY="failover lake" selects
+test-cluster: optimised softtoken ## real databases, object stores, search engines and a Kubernetes API server; ONLY="failover lake" selects
 	@CRESSET_BIN=$(OPTIMISED_BIN) ONLY="$(ONLY)" ./.ci/test-cluster
 
 guides: build softtoken ## found a consortium and enrol hubs from the text of the guides
