@@ -80,19 +80,22 @@ test-image: package ## builds the container image on a fresh Debian 12, and runs
 
 # What the tests call: a mail server, GnuPG and curl.
 TEST_PACKAGES := python3-aiosmtpd gpg gpg-agent curl
+# The slower tests add a database, a proxy, a browser and the tools that simulate power cuts.
+SYSTEM_TEST_PACKAGES := $(TEST_PACKAGES) postgresql squid chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
+  $$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
 
 test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tests of one crate, T=TEXT those so named
 	@./.ci/setup $(TEST_PACKAGES)
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
 
 test-system: build softtoken ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/setup $(TEST_PACKAGES) postgresql squid chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
-	  $$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
+	@./.ci/setup $(SYSTEM_TEST_PACKAGES)
 	@./.ci/suricata
 	@$(WITH_TOKEN) ./.ci/test-system
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
-	@./.ci/setup $(TEST_PACKAGES)
+	@./.ci/setup $(SYSTEM_TEST_PACKAGES)
+	@./.ci/test-clients --install
 	@$(WITH_TOKEN) ./.ci/test-long
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI), nginx
