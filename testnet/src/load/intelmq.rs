@@ -77,8 +77,8 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
     let began = Instant::now();
     let mut collected = 0;
     while collected < events {
-        ensure!(began.elapsed() < DEADLINE, "{collected} of {events} events were collected");
         let page = client.get(&format!("{EVENTS}?consumer=bench")).await?;
+        ensure!(!page.is_empty(), "{collected} of {events} events were collected");
         collected += String::from_utf8(page)?.matches(FEED).count();
     }
     ensure!(collected == events, "{collected} of {events} events were collected");
@@ -111,13 +111,15 @@ fn per_second(events: usize, began: Instant) -> f64 {
 }
 
 const FEED: &str = "Benchmark sensors";
+/// The hub does not export benign addresses, such as public resolvers. Its lists have none in 11.0.0.0/8.
+const FIRST_ADDRESS: u32 = 0x0b00_0000;
 
 /// An attack as a honeypot feed reports it.
 pub(super) fn event(n: usize) -> Value {
     json!({
         "feed.name": FEED, "feed.accuracy": 100.0, "tlp": "GREEN",
         "classification.taxonomy": "intrusion-attempts", "classification.type": "brute-force",
-        "source.ip": std::net::Ipv4Addr::from(0x2d00_0000 + n as u32).to_string(), "source.port": 1_024 + n % 60_000,
+        "source.ip": std::net::Ipv4Addr::from(FIRST_ADDRESS + n as u32).to_string(), "source.port": 1_024 + n % 60_000,
         "source.asn": 64_496, "source.geolocation.cc": "US", "destination.ip": "198.51.100.22", "destination.port": 22,
         "protocol.application": "ssh", "time.source": "2026-11-02T08:16:00+00:00", "time.observation": "2026-11-02T08:20:00+00:00",
     })
