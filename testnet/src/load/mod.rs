@@ -35,7 +35,7 @@ mod year;
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tokio::runtime::Runtime;
 
 use self::hubs::{AWAY, OFFICERS, PUBLISHER, READER, start};
@@ -87,114 +87,123 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
         year: vec![],
         limits,
     };
-    let mut measure = || {
-        for (number, parts) in WRITES.into_iter().enumerate() {
-            let only = Vec::from_iter(parts.iter().copied().filter(|part| options.wants(*part)));
-            if only.is_empty() {
-                continue;
-            }
+    // A whole run takes hours, so a failed part does not stop the others.
+    let mut failures = Vec::new();
+    let mut run_part = |is_wanted: bool, measure: &mut dyn FnMut() -> Result<()>| {
+        if is_wanted && let Err(error) = measure() {
+            story.say(&format!("This part failed: {error:#}"));
+            failures.push(format!("{error:#}"));
+        }
+    };
+    for (number, parts) in WRITES.into_iter().enumerate() {
+        let only = Vec::from_iter(parts.iter().copied().filter(|part| options.wants(*part)));
+        let options = Options { only, ..options.clone() };
+        run_part(!options.only.is_empty(), &mut || {
             let own = (number > 0).then(|| Topology::create(&directory.join(format!("writes-{number}")), 3, OFFICERS));
             let own = own.transpose()?;
             let mut programs = programs.clone();
             programs.reports_allocations = true;
             let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
-            writes(&story, &runtime, &mut network, directory, &Options { only, ..options.clone() }, &mut figures)?;
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Reads) {
-            // A network of its own, so that the hub holds exactly these events.
-            let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
-            let mut network = start(&story, &programs, &topology)?;
-            let load = ([options.baseline, options.events], usize::from(options.attributes));
-            figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Words) {
-            let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
-            let mut network = start(&story, &programs, &topology)?;
-            network.stop(AWAY)?;
-            let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
-            figures.words = Some(story.step("Publish events with and without words", measure)?);
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Lake) {
-            let directory = directory.join("lake");
-            let topology = Topology::create(&directory, 2, OFFICERS)?;
-            let mut network = start(&story, &programs, &topology)?;
-            let hubs = (PUBLISHER, AWAY);
-            figures.lake = lake::measure(&story, &runtime, &mut network, hubs, &directory, options.observables)?;
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Blocklist) {
-            let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
-            let mut network = start(&story, &programs, &topology)?;
-            let hubs = (PUBLISHER, AWAY);
-            figures.blocklist = Some(blocklist::measure(&story, &runtime, &mut network, hubs, options.listed)?);
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Constituents) {
-            let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
-            let mut network = start(&story, &programs, &topology)?;
-            let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
-            figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Withdrawal) {
-            let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
-            let mut network = start(&story, &programs, &topology)?;
-            let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
-            figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Alerts) {
-            let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
-            founding::found(&story, &programs, &topology, None)?;
-            let webhooks = alerts::configure(&runtime, &topology, directory)?;
-            let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-            network.wait_until_connected()?;
-            let measure = || alerts::measure(&runtime, &network, webhooks, options.urgent, options.bulk);
-            figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Attachments) {
-            let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
-            founding::found(&story, &programs, &topology, None)?;
-            let webhook = alerts::configure(&runtime, &topology, directory)?.pop().context("there is no receiver")?;
-            let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-            network.wait_until_connected()?;
-            let load = (options.mib, options.urgent);
-            let measure = || attachments::measure(&runtime, &mut network, webhook, directory, load);
-            figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
-            network.stop_all()?;
-        }
-        if options.wants(BenchmarkKind::Bridge) {
-            let load = (options.bridged, options.urgent);
-            figures.bridge = Some(bridge::measure(&story, &runtime, &programs, directory, load)?);
-        }
-        if options.wants(BenchmarkKind::History) {
-            let measure = || history::measure(&runtime, &programs, directory, options.history);
-            figures.history = Some(story.step("Publish events, then admit a hub with history", measure)?);
-        }
-        if options.wants(BenchmarkKind::Matching) {
-            figures.matching = Some(matching::measure(&story, &programs, directory, options.offered)?);
-        }
-        if options.wants(BenchmarkKind::Postgres) && !options.postgres.is_empty() {
-            figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);
-        }
-        if options.wants(BenchmarkKind::Console) {
-            let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
-            figures.console = Some(console::measure(&story, &runtime, &programs, &topology, options)?);
-        }
-        if options.wants(BenchmarkKind::Year) {
-            year::measure(&story, &runtime, &programs, &directory.join("year"), options, &mut figures.year)?;
-        }
+            writes(&story, &runtime, &mut network, directory, &options, &mut figures)?;
+            network.stop_all()
+        });
+    }
+    run_part(options.wants(BenchmarkKind::Reads), &mut || {
+        // A network of its own, so that the hub holds exactly these events.
+        let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
+        let mut network = start(&story, &programs, &topology)?;
+        let load = ([options.baseline, options.events], usize::from(options.attributes));
+        figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Words), &mut || {
+        let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
+        let mut network = start(&story, &programs, &topology)?;
+        network.stop(AWAY)?;
+        let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
+        figures.words = Some(story.step("Publish events with and without words", measure)?);
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Lake), &mut || {
+        let directory = directory.join("lake");
+        let topology = Topology::create(&directory, 2, OFFICERS)?;
+        let mut network = start(&story, &programs, &topology)?;
+        let hubs = (PUBLISHER, AWAY);
+        figures.lake = lake::measure(&story, &runtime, &mut network, hubs, &directory, options.observables)?;
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Blocklist), &mut || {
+        let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
+        let mut network = start(&story, &programs, &topology)?;
+        let hubs = (PUBLISHER, AWAY);
+        figures.blocklist = Some(blocklist::measure(&story, &runtime, &mut network, hubs, options.listed)?);
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Constituents), &mut || {
+        let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
+        let mut network = start(&story, &programs, &topology)?;
+        let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
+        figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Withdrawal), &mut || {
+        let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
+        let mut network = start(&story, &programs, &topology)?;
+        let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
+        figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Alerts), &mut || {
+        let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
+        founding::found(&story, &programs, &topology, None)?;
+        let webhooks = alerts::configure(&runtime, &topology, directory)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
+        network.wait_until_connected()?;
+        let measure = || alerts::measure(&runtime, &network, webhooks, options.urgent, options.bulk);
+        figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Attachments), &mut || {
+        let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
+        founding::found(&story, &programs, &topology, None)?;
+        let webhook = alerts::configure(&runtime, &topology, directory)?.pop().context("there is no receiver")?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
+        network.wait_until_connected()?;
+        let load = (options.mib, options.urgent);
+        let measure = || attachments::measure(&runtime, &mut network, webhook, directory, load);
+        figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
+        network.stop_all()
+    });
+    run_part(options.wants(BenchmarkKind::Bridge), &mut || {
+        let load = (options.bridged, options.urgent);
+        figures.bridge = Some(bridge::measure(&story, &runtime, &programs, directory, load)?);
         Ok(())
-    };
-    // Print the completed results even if a benchmark fails.
-    let outcome = measure();
+    });
+    run_part(options.wants(BenchmarkKind::History), &mut || {
+        let measure = || history::measure(&runtime, &programs, directory, options.history);
+        figures.history = Some(story.step("Publish events, then admit a hub with history", measure)?);
+        Ok(())
+    });
+    run_part(options.wants(BenchmarkKind::Matching), &mut || {
+        figures.matching = Some(matching::measure(&story, &programs, directory, options.offered)?);
+        Ok(())
+    });
+    run_part(options.wants(BenchmarkKind::Postgres) && !options.postgres.is_empty(), &mut || {
+        figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);
+        Ok(())
+    });
+    run_part(options.wants(BenchmarkKind::Console), &mut || {
+        let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
+        figures.console = Some(console::measure(&story, &runtime, &programs, &topology, options)?);
+        Ok(())
+    });
+    run_part(options.wants(BenchmarkKind::Year), &mut || {
+        year::measure(&story, &runtime, &programs, &directory.join("year"), options, &mut figures.year)
+    });
     println!("\nResults");
     story.table(&table::rows(&figures));
-    outcome.map(|()| figures)
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(figures)
 }
 
 fn writes(
