@@ -95,7 +95,6 @@ test-system: build softtoken ## the slow tests, the second verifier, OpenSSL, th
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
 	@./.ci/setup $(SYSTEM_TEST_PACKAGES)
-	@./.ci/test-clients --install
 	@$(WITH_TOKEN) ./.ci/test-long
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI), nginx
