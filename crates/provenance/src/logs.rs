@@ -211,7 +211,11 @@ impl Logs {
     /// [`StoreError::OutOfRange`] and those of [`Logs::entries`].
     pub fn entries_at(&self, id: &LogId, indexes: &[LeafIndex]) -> Result<Vec<Entry>> {
         let number = self.number(id)?;
-        let size = self.size(number)?;
+        let mut size = self.size(number)?;
+        // A commit's rows are visible just before the cached size grows, and the caller may have its index from one of them.
+        if indexes.last().is_some_and(|last| last.0 >= size.0) {
+            size = EdgeTiles::load(&self.db, number)?.size();
+        }
         let mut out = Vec::with_capacity(indexes.len());
         for of_bundle in indexes.chunk_by(|a, b| a.0 / BUNDLE_LEAVES == b.0 / BUNDLE_LEAVES) {
             let (Some(first), Some(last)) = (of_bundle.first(), of_bundle.last()) else { continue };
@@ -369,4 +373,35 @@ pub(crate) fn load_numbers(db: &Db) -> Result<BTreeMap<LogId, LogNumber>> {
 
 fn load_records(db: &Db) -> Result<Vec<LogRecord>> {
     db.scan(Cf::Log, &[], None).map(|row| crate::db::decode_row(Cf::Log, &row?.1)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{Binding, Commitment};
+    use cresset_protocol::log::leaf::{Leaf, LeafFlags};
+
+    use super::*;
+    use crate::catalog::tests::{LOG, open};
+
+    #[test]
+    fn committed_leaf_is_readable_before_the_cached_size_grows() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open(directory.path());
+        let leaf = Leaf {
+            kind: LeafKind::Private,
+            flags: LeafFlags::default(),
+            time: UnixSeconds(1),
+            commitment: Commitment([3; 32]),
+            binding: Binding([4; 32]),
+        };
+        let hash = leaf.hash();
+        store.logs.commit_mirror(&LOG, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
+        // What another thread sees between the commit and the update of the cache.
+        store.logs.set_edges(store.logs.number(&LOG).unwrap(), EdgeTiles::default());
+
+        let index = store.logs.index_of(&LOG, &hash).unwrap().unwrap();
+        assert_eq!(store.logs.entry(&LOG, index).unwrap().leaf.hash(), hash);
+        let beyond = store.logs.entry(&LOG, LeafIndex(1));
+        assert!(matches!(beyond, Err(StoreError::OutOfRange { size: TreeSize(1), .. })));
+    }
 }
