@@ -145,14 +145,19 @@ pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
 
 /// Runs a command to its end, and kills it after [`COMMAND_DEADLINE`].
 pub(crate) fn output(command: &mut Command) -> Result<Output> {
+    output_within(command, COMMAND_DEADLINE)
+}
+
+/// Runs a command to its end, and kills it after `deadline`.
+pub(crate) fn output_within(command: &mut Command, deadline: Duration) -> Result<Output> {
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let process = Pid::from_child(&child);
     // A thread waits, because polling would add its pause to each of the thousands of commands in a run.
     let (sender, ended) = mpsc::channel();
     std::thread::spawn(move || sender.send(child.wait_with_output()));
-    let Ok(output) = ended.recv_timeout(COMMAND_DEADLINE) else {
+    let Ok(output) = ended.recv_timeout(deadline) else {
         kill_process(process, Signal::KILL)?;
-        bail!("the command timed out after {} s", COMMAND_DEADLINE.as_secs());
+        bail!("the command timed out after {} s", deadline.as_secs());
     };
     Ok(output?)
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use reqwest::{Method, StatusCode};
@@ -10,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use crate::hub::Hub;
 use crate::misp::client::Client;
-use crate::process::run as run_program;
+use crate::process::output_within;
 use crate::story::StepReporter;
 
 /// No server errors, and every response conforms to the description.
@@ -21,6 +22,10 @@ const EXAMPLES_MAX: &str = "4";
 /// Several workers help because calls mostly wait out the deliberate delay of 404 responses.
 const WORKERS: &str = "6";
 const CASES_MIN: u64 = 1_000;
+/// The default of 10 s would time the hub, whose test build shares its cores with other tests. Only a hang reaches this.
+const REQUEST_TIMEOUT_SECONDS: &str = "120";
+/// The coverage phase makes about 9,000 calls.
+const RUN_DEADLINE: Duration = Duration::from_secs(3600);
 
 /// Several kinds of account, so that requests pass authorisation. The first also runs the coverage phase.
 const CALLERS: [(&str, &str, &str); 3] = [
@@ -55,7 +60,14 @@ pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory
             command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
             command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
             command.args(["--report", "json", "--report-json-path"]).arg(&report);
-            run_program(&mut command, &[0])?;
+            command.args(["--request-timeout", REQUEST_TIMEOUT_SECONDS]);
+            let output = output_within(&mut command, RUN_DEADLINE).context("cannot run Schemathesis")?;
+            ensure!(
+                output.status.success(),
+                "Schemathesis failed with the key of {name}:\n{}{}",
+                String::from_utf8_lossy(&output.stdout),
+                String::from_utf8_lossy(&output.stderr)
+            );
             let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
             cases += count(&report).context("the report does not say how many calls there were")?;
         }
