@@ -23,8 +23,8 @@ use crate::{disk, figures, founding};
 const HUBS: usize = 4;
 const OFFICERS: usize = 3;
 const RESIDENT_MIB_MAX: u64 = 256;
-/// Upper bound on the resident code of a release build. More indicates a debug build, whose code is not counted.
-const SHIPPED_CODE_MIB_MAX: u64 = 64;
+/// Where Cargo puts the unoptimised programs. Their code is larger than the shipped one, and is not counted.
+const UNOPTIMISED_DIRECTORY: &str = "debug";
 const DEADLINE: Duration = Duration::from_secs(600);
 const ON_DEMAND: &str = "0s";
 
@@ -52,7 +52,7 @@ pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
             story.say(&format!("{} attributes came out as they went in.", event.compare(attributes, &came)?));
             (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
             note_code(&network, &mut code);
-            check_memory(&story, &network, code)
+            check_memory(&story, &network, code, programs.directory().ends_with(UNOPTIMISED_DIRECTORY))
         })?;
     }
     network.stop_all()
@@ -141,11 +141,15 @@ fn note_code(network: &Network<'_>, most: &mut [u64; HUBS]) {
     }
 }
 
-fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS]) -> Result<()> {
-    let uncounted = code.map(|code| if code > SHIPPED_CODE_MIB_MAX { code } else { 0 });
-    if let Some(code) = uncounted.iter().find(|code| **code > 0) {
-        story.say(&format!("The programs are not optimised, so their code ({code} MiB) is not counted."));
-    }
+fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], is_unoptimised: bool) -> Result<()> {
+    let largest = code.into_iter().max().unwrap_or(0);
+    let uncounted = if is_unoptimised {
+        story.say(&format!("The programs are not optimised, so their code ({largest} MiB) is not counted."));
+        code
+    } else {
+        story.say(&format!("The figures include up to {largest} MiB of program code."));
+        [0; HUBS]
+    };
     let peak = |(n, code)| Some(figures::peak_mib(network.pid(n)?)?.saturating_sub(code));
     let peaks: Option<Vec<u64>> = uncounted.into_iter().enumerate().map(peak).collect();
     let peaks = peaks.context("cannot read the hub's memory usage")?;
