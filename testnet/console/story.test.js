@@ -40,7 +40,7 @@ it("the story can be followed to its end", async (test) => {
   await look("address", /Estonia[^]*Luxembourg/);
   await find("coldspark");
   await look("search", /Coldspark: /);
-  await press(page, "Everything about this", "link");
+  await press(page, "Everything about this malware", "link");
   await look("campaign", /Austria[^]*Frost Marten/);
 
   await page.goto(alert);

@@ -91,6 +91,7 @@ impl DemoDataGenerator<'_> {
     pub(super) fn event_about(&mut self, campaign: &Campaign, country: &str, tlp: &str) -> Value {
         let mut tags = vec![format!("tlp:{tlp}"), "PAP:GREEN".to_owned()];
         tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
+        tags.push(format!("misp-galaxy:malpedia=\"{}\"", campaign.name));
         tags.push(format!("misp-galaxy:mitre-attack-pattern=\"{}\"", self.random.pick(&campaign.techniques)));
         tags.extend(self.random.chance(850).then(|| format!("misp-galaxy:sector=\"{}\"", campaign.sector)));
         let creator = format!("{} {country}", campaign.reporter);
