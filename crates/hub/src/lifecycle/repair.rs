@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_network::{EntriesRequest, RequestError};
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
+use cresset_network::{EntriesRequest, NetworkHandle, RequestError};
+use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{Entry, EntryError};
 use cresset_protocol::log::package::{Package, PackageError};
-use cresset_provenance::{StorageProblem, StoreError};
+use cresset_provenance::{StorageProblem, Store, StoreError};
 use thiserror::Error;
 
 use super::LifecycleService;
@@ -19,9 +19,14 @@ use crate::log::erasures;
 const PERIOD: Duration = Duration::from_secs(5);
 /// After this time the next hub is tried.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a start waits for lost leaves of its own log. With the wait for withdrawals, this stays below systemd's 90 s.
+const START_TIMEOUT: Duration = Duration::from_secs(25);
+const START_RETRY_PERIOD: Duration = Duration::from_millis(500);
 
 /// Runs until the node stops.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
+    let filler =
+        GapFiller { store: &lifecycle.store, network: &lifecycle.network, consortium: lifecycle.log.consortium };
     let mut tick = tokio::time::interval(PERIOD);
     loop {
         tick.tick().await;
@@ -34,7 +39,13 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
         match tokio::task::block_in_place(|| lifecycle.store.logs.gaps()) {
             Ok(gaps) => {
                 for (log, range) in gaps {
-                    fill(&lifecycle, log, range).await;
+                    // The recovered leaves may include a WITHDRAW or ERASE.
+                    if filler.fill(log, range).await
+                        && log == lifecycle.log.id
+                        && let Err(error) = tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))
+                    {
+                        tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
+                    }
                 }
             }
             Err(error) => tracing::error!(%error, "cannot check the logs for gaps"),
@@ -61,42 +72,70 @@ pub async fn wait_for_disk_recovery(lifecycle: &LifecycleService, pause: Duratio
     }
 }
 
-/// Asks one connected hub after the other until one has the right leaves.
-async fn fill(lifecycle: &LifecycleService, log: LogId, range: Range<u64>) {
-    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
-        let filled = tokio::time::timeout(FILL_TIMEOUT, fill_from(lifecycle, peer.hub, log, range.clone())).await;
-        match filled.unwrap_or(Err(RepairError::Slow)) {
-            Ok(()) => return tracing::info!(%log, ?range, hub = %peer.hub, "recovered damaged leaves from a peer"),
-            Err(error) => {
-                tracing::debug!(%log, ?range, hub = %peer.hub, %error, "cannot recover damaged leaves from a peer")
-            }
-        }
-    }
+/// Fetches lost leaves from peers. It needs none of the hub's services, so it also works before they start.
+pub(crate) struct GapFiller<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) network: &'a NetworkHandle,
+    pub(crate) consortium: ConsortiumId,
 }
 
-async fn fill_from(lifecycle: &LifecycleService, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
-    // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
-    let request =
-        EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
-    let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
-    let mut entries: Vec<Entry> = Vec::new();
-    while let Some(bytes) = packages.next().await? {
-        let package = Package::decode(&bytes)?;
-        let start = range.start + entries.len() as u64;
-        let count = package.entries.len() as u64;
-        if package.start.0 != start || count == 0 || count > range.end.saturating_sub(start) {
-            return Err(RepairError::OtherRange);
+impl GapFiller<'_> {
+    /// Fills the gaps of this hub's own log, from which the start reads the policy in force and the erasures. After
+    /// [`START_TIMEOUT`] the start goes on, and fails if it needs a leaf that is still missing.
+    pub(crate) async fn before_start(&self, own: LogId) -> Result<(), StoreError> {
+        let gaps = self.store.logs.gaps()?;
+        let fill_all = async {
+            // The start mostly reads the newest leaves.
+            for (log, range) in gaps.into_iter().rev().filter(|(log, _)| *log == own) {
+                while !self.fill(log, range.clone()).await {
+                    tokio::time::sleep(START_RETRY_PERIOD).await;
+                }
+            }
+        };
+        if tokio::time::timeout(START_TIMEOUT, fill_all).await.is_err() {
+            tracing::warn!(
+                "no peer has sent the damaged leaves of this hub's log; check the connections to other hubs"
+            );
         }
-        for entry in package.entries {
-            entries.push(entry.check(&lifecycle.log.consortium, &log)?.into_entry());
-        }
+        Ok(())
     }
-    tokio::task::block_in_place(|| {
-        lifecycle.store.logs.fill_gap(&log, range, &entries)?;
-        // The recovered leaves may include a WITHDRAW or ERASE.
-        if log == lifecycle.log.id { erasures::apply(&lifecycle.log) } else { Ok(()) }
-    })?;
-    Ok(())
+
+    /// Asks one connected hub after the other until one has the right leaves. Returns whether one had them.
+    async fn fill(&self, log: LogId, range: Range<u64>) -> bool {
+        for peer in self.network.peers().into_iter().filter(|peer| !peer.limited) {
+            let filled = tokio::time::timeout(FILL_TIMEOUT, self.fill_from(peer.hub, log, range.clone())).await;
+            match filled.unwrap_or(Err(RepairError::Slow)) {
+                Ok(()) => {
+                    tracing::info!(%log, ?range, hub = %peer.hub, "recovered damaged leaves from a peer");
+                    return true;
+                }
+                Err(error) => {
+                    tracing::debug!(%log, ?range, hub = %peer.hub, %error, "cannot recover damaged leaves from a peer")
+                }
+            }
+        }
+        false
+    }
+
+    async fn fill_from(&self, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
+        // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
+        let request =
+            EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
+        let mut packages = self.network.fetch_entries(hub, request).await?;
+        let mut entries: Vec<Entry> = Vec::new();
+        while let Some(bytes) = packages.next().await? {
+            let package = Package::decode(&bytes)?;
+            let start = range.start + entries.len() as u64;
+            let count = package.entries.len() as u64;
+            if package.start.0 != start || count == 0 || count > range.end.saturating_sub(start) {
+                return Err(RepairError::OtherRange);
+            }
+            for entry in package.entries {
+                entries.push(entry.check(&self.consortium, &log)?.into_entry());
+            }
+        }
+        Ok(tokio::task::block_in_place(|| self.store.logs.fill_gap(&log, range, &entries))?)
+    }
 }
 
 #[derive(Debug, Error)]

@@ -1,10 +1,15 @@
 //! Tests the policy of a running node when its roster changes or its disk is restored.
 
+use std::time::Duration;
+
 use cresset_policy::{Engine, Layer, PolicyBundle};
 use cresset_protocol::ids::{Binding, LeafIndex};
 use cresset_protocol::log::public::PublicShare;
+use cresset_provenance::StoreOptions;
+use cresset_provenance::fsck::FsckOptions;
 
 use super::*;
+use crate::config::HubConfig;
 use crate::error::ServiceError;
 use crate::log::records::LeafMaker;
 use crate::log::two_person::OperatorApproval;
@@ -81,4 +86,50 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     assert_eq!(reached(&alone.services.publisher, 2).await, ["EE"]);
     on_log_recovered(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
+}
+
+/// The disk loses the leaf that put the national policy in force, and the cached history.
+#[tokio::test(flavor = "multi_thread")]
+async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+    let at = TestHub::start(|config| config.network.listen = vec![address]).await;
+    let ee = at.start_peer("EE", Default::default()).await;
+    let own = ee.log.id;
+    let consortium = ee.log.consortium;
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
+    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: ee.log.now() };
+    tokio::task::block_in_place(|| national::adopt(&ee.policy, &proposal, &by)).unwrap();
+    let adopted = ee.policy.current().bundles().to_vec();
+    assert_eq!(adopted.len(), 2);
+    let mirrored = async {
+        loop {
+            let change = history::changes(&ee.store, &own).unwrap().pop().unwrap();
+            if let Some(index) = change.index
+                && at.services.store.logs.log_size(&own).ok() == ee.store.logs.log_size(&own).ok()
+            {
+                break index;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let index = tokio::time::timeout(Duration::from_secs(120), mirrored).await.unwrap();
+    ee.stop().await;
+
+    let database = HubConfig::new(at.config.data_dir.with_file_name("EE"), at.config.keys.clone()).database_dir();
+    let store = Store::open(&database, &StoreOptions::default()).unwrap();
+    // A heartbeat may have been logged while the hub stopped.
+    let first = at.services.store.logs.log_size(&own).unwrap().0;
+    let late = store.logs.entries(&own, first..u64::MAX).unwrap();
+    at.services.store.logs.commit_mirror(&own, LeafIndex(first), &late, None, &[]).unwrap();
+    store.logs.erase_opening(&own, index).unwrap();
+    store.cursors.set_cursor(&format!("policy/history/{own}"), &[0]).unwrap();
+    drop(store);
+    let options = FsckOptions { consortium, own, is_signed: &|_, _| true, progress: &|_| {} };
+    let (store, _) = Store::repair(&database, &StoreOptions::default(), &options).unwrap();
+    assert!(matches!(history::logged(&store, &own), Err(cresset_provenance::StoreError::Gap { .. })));
+    drop(store);
+
+    let ee = at.start_peer("EE", Default::default()).await;
+    assert_eq!(ee.policy.current().bundles(), adopted);
+    assert!(ee.store.logs.gaps().unwrap().is_empty());
 }

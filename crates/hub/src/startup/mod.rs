@@ -185,6 +185,8 @@ impl HubServices {
         let mut tasks = Supervisor::default();
         tasks.adopt("network", network.task);
         let peers = network.handle;
+        let filler = repair::GapFiller { store: &store, network: &peers, consortium: snapshot.consortium() };
+        filler.before_start(LogManifest::log_id(&manifest)).await?;
         let (services, channels) = Self::build(config, setup, credentials, &manifest, store.clone(), peers.clone())?;
         let Self { log, policy, catalog, publisher, subjects, sightings, ingest, sync, lifecycle, .. } = &services;
         let recalls = &services.withdrawals;
