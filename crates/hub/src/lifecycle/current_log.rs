@@ -53,7 +53,12 @@ pub async fn superseded(lifecycle: &LifecycleService) {
 }
 
 /// Fetches missing rosters from a peer, and returns the log that the newest one lists for this hub.
-async fn listed(membership: &Membership, network: &NetworkHandle, peer: HubId, clock: &Clock) -> Option<LogId> {
+pub(crate) async fn listed(
+    membership: &Membership,
+    network: &NetworkHandle,
+    peer: HubId,
+    clock: &Clock,
+) -> Option<LogId> {
     loop {
         let before = membership.snapshot().roster.version();
         let answer = network.roster(peer, RosterRequest::After(before)).await.ok()?;

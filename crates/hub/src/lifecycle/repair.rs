@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cresset_network::{EntriesRequest, NetworkHandle, RequestError};
 use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, TreeSize};
-use cresset_protocol::log::entry::{Entry, EntryError};
+use cresset_protocol::log::entry::{CheckedEntry, Entry, EntryError};
 use cresset_protocol::log::package::{Package, PackageError};
 use cresset_provenance::{StorageProblem, Store, StoreError};
 use thiserror::Error;
@@ -19,9 +19,6 @@ use crate::log::erasures;
 const PERIOD: Duration = Duration::from_secs(5);
 /// After this time the next hub is tried.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a start waits for lost leaves of its own log. With the wait for withdrawals, this stays below systemd's 90 s.
-const START_TIMEOUT: Duration = Duration::from_secs(25);
-const START_RETRY_PERIOD: Duration = Duration::from_millis(500);
 
 /// Runs until the node stops.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
@@ -40,7 +37,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
             Ok(gaps) => {
                 for (log, range) in gaps {
                     // The recovered leaves may include a WITHDRAW or ERASE.
-                    if filler.fill(log, range).await
+                    if filler.fill(log, range, FILL_TIMEOUT).await
                         && log == lifecycle.log.id
                         && let Err(error) = tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))
                     {
@@ -80,30 +77,10 @@ pub(crate) struct GapFiller<'a> {
 }
 
 impl GapFiller<'_> {
-    /// Fills the gaps of this hub's own log, from which the start reads the policy in force and the erasures. After
-    /// [`START_TIMEOUT`] the start goes on, and fails if it needs a leaf that is still missing.
-    pub(crate) async fn before_start(&self, own: LogId) -> Result<(), StoreError> {
-        let gaps = self.store.logs.gaps()?;
-        let fill_all = async {
-            // The start mostly reads the newest leaves.
-            for (log, range) in gaps.into_iter().rev().filter(|(log, _)| *log == own) {
-                while !self.fill(log, range.clone()).await {
-                    tokio::time::sleep(START_RETRY_PERIOD).await;
-                }
-            }
-        };
-        if tokio::time::timeout(START_TIMEOUT, fill_all).await.is_err() {
-            tracing::warn!(
-                "no peer has sent the damaged leaves of this hub's log; check the connections to other hubs"
-            );
-        }
-        Ok(())
-    }
-
     /// Asks one connected hub after the other until one has the right leaves. Returns whether one had them.
-    async fn fill(&self, log: LogId, range: Range<u64>) -> bool {
+    pub(crate) async fn fill(&self, log: LogId, range: Range<u64>, peer_timeout: Duration) -> bool {
         for peer in self.network.peers().into_iter().filter(|peer| !peer.limited) {
-            let filled = tokio::time::timeout(FILL_TIMEOUT, self.fill_from(peer.hub, log, range.clone())).await;
+            let filled = tokio::time::timeout(peer_timeout, self.fill_from(peer.hub, log, range.clone())).await;
             match filled.unwrap_or(Err(RepairError::Slow)) {
                 Ok(()) => {
                     tracing::info!(%log, ?range, hub = %peer.hub, "recovered damaged leaves from a peer");
@@ -117,7 +94,11 @@ impl GapFiller<'_> {
         false
     }
 
-    async fn fill_from(&self, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
+    async fn fill_from(&self, hub: HubId, log: LogId, gap: Range<u64>) -> Result<(), RepairError> {
+        // A gap covers a whole bundle, whose newest leaves may be intact here and not yet at any peer.
+        let read = |index| self.store.logs.entry(&log, LeafIndex(index)).ok()?.check(&self.consortium, &log).ok();
+        let intact: Vec<_> = tokio::task::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
+        let range = gap.start..gap.end - intact.len() as u64;
         // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
         let request =
             EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
@@ -134,7 +115,8 @@ impl GapFiller<'_> {
                 entries.push(entry.check(&self.consortium, &log)?.into_entry());
             }
         }
-        Ok(tokio::task::block_in_place(|| self.store.logs.fill_gap(&log, range, &entries))?)
+        entries.extend(intact.into_iter().rev().map(CheckedEntry::into_entry));
+        Ok(tokio::task::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
     }
 }
 

@@ -88,7 +88,7 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
 }
 
-/// The disk loses the leaf that put the national policy in force, and the cached history.
+/// The disk loses the leaf that put the national policy in force, and the cached history. Meanwhile the roster changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
@@ -105,7 +105,7 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
         loop {
             let change = history::changes(&ee.store, &own).unwrap().pop().unwrap();
             if let Some(index) = change.index
-                && at.services.store.logs.log_size(&own).ok() == ee.store.logs.log_size(&own).ok()
+                && at.services.store.logs.entry(&own, index).is_ok()
             {
                 break index;
             }
@@ -114,13 +114,11 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     };
     let index = tokio::time::timeout(Duration::from_secs(120), mirrored).await.unwrap();
     ee.stop().await;
+    let roster = at.services.log.membership.snapshot().roster.clone();
+    assert!(at.adopt_roster(&at.roster_after(roster.body())).unwrap());
 
     let database = HubConfig::new(at.config.data_dir.with_file_name("EE"), at.config.keys.clone()).database_dir();
     let store = Store::open(&database, &StoreOptions::default()).unwrap();
-    // A heartbeat may have been logged while the hub stopped.
-    let first = at.services.store.logs.log_size(&own).unwrap().0;
-    let late = store.logs.entries(&own, first..u64::MAX).unwrap();
-    at.services.store.logs.commit_mirror(&own, LeafIndex(first), &late, None, &[]).unwrap();
     store.logs.erase_opening(&own, index).unwrap();
     store.cursors.set_cursor(&format!("policy/history/{own}"), &[0]).unwrap();
     drop(store);

@@ -7,6 +7,7 @@ mod error;
 pub mod fixture;
 #[cfg(test)]
 mod format_tests;
+mod lost_leaves;
 mod store;
 #[cfg(test)]
 mod wire_version_tests;
@@ -185,8 +186,8 @@ impl HubServices {
         let mut tasks = Supervisor::default();
         tasks.adopt("network", network.task);
         let peers = network.handle;
-        let filler = repair::GapFiller { store: &store, network: &peers, consortium: snapshot.consortium() };
-        filler.before_start(LogManifest::log_id(&manifest)).await?;
+        lost_leaves::fetch(&store, &peers, &credentials.membership, &setup.clock, LogManifest::log_id(&manifest))
+            .await?;
         let (services, channels) = Self::build(config, setup, credentials, &manifest, store.clone(), peers.clone())?;
         let Self { log, policy, catalog, publisher, subjects, sightings, ingest, sync, lifecycle, .. } = &services;
         let recalls = &services.withdrawals;
