@@ -32,7 +32,7 @@ const RECOVERED: usize = 5;
 /// How long a leaf may stay without a signature after a start.
 const SIGN_DEADLINE: Duration = Duration::from_secs(60);
 /// The default start-up wait in the configuration, and its replacement.
-const PATIENCE: (&str, &str) = ("gate_wait_s = 20", "gate_wait_s = 0\nsign_wait_s = 3");
+const GATE_WAIT: (&str, &str) = ("gate_wait_s = 20", "gate_wait_s = 0\nsign_wait_s = 3");
 /// The peers are stopped in most rounds, so each start would wait ten seconds for their withdrawals.
 const NO_WITHDRAWAL_WAIT: &str = "\n[withdrawal]\nstart_wait = \"0s\"\n";
 
@@ -189,8 +189,8 @@ fn found(story: &StepReporter, programs: &Programs, directory: &Path, root: &Pat
     std::fs::create_dir(newborn)?;
     for site in &topology.hubs {
         let config = std::fs::read_to_string(site.config())?;
-        ensure!(config.contains(PATIENCE.0), "the configuration of test hubs has changed");
-        std::fs::write(site.config(), config.replace(PATIENCE.0, PATIENCE.1) + NO_WITHDRAWAL_WAIT)?;
+        ensure!(config.contains(GATE_WAIT.0), "the configuration of test hubs has changed");
+        std::fs::write(site.config(), config.replace(GATE_WAIT.0, GATE_WAIT.1) + NO_WITHDRAWAL_WAIT)?;
         let home = newborn.join(&site.country);
         std::fs::rename(data(site), &home)?;
         disk::confirm_roster(&home)?;
