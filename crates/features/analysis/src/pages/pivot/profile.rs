@@ -8,7 +8,7 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::text::{defang, formatted, number};
+use cresset_ui::text::{counted, defang, formatted, number};
 use cresset_ui::{ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, file_response, render};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use super::link::PivotLink;
 use crate::export::{ResultExportFormat, output};
 use crate::layer::{LayerRequest, layer};
 use crate::pages::navigation::SEARCH;
-use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SubjectProfile, profile};
+use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, profile};
 use crate::reference::{EntityAlias, ReferenceStore, written};
 
 const DAY_S: u64 = 86_400;
@@ -174,6 +174,16 @@ impl ProfilePage {
     fn seen(&self) -> usize {
         self.profile.sightings.iter().map(|tally| tally.seen).sum()
     }
+
+    fn reporters(&self) -> String {
+        reporters(&self.profile.sightings)
+    }
+}
+
+/// How many hubs reported sightings. Unnamed sightings may come from any number of hubs, the named ones included.
+fn reporters(sightings: &[SightingTally]) -> String {
+    let named = sightings.iter().filter(|tally| tally.this_hub || tally.country.is_some()).count();
+    if named == sightings.len() { counted(named, "hub") } else { format!("at least {}", counted(named.max(1), "hub")) }
 }
 
 fn seen_with(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
@@ -203,4 +213,19 @@ fn chart(days: &[DayTally], now: u64) -> ColumnChart {
     let title = if step == 1 { "Objects by day".to_owned() } else { format!("Objects in periods of {step} days") };
     ColumnChart::new(title, starts.iter().map(|start| formatted(start * DAY_S, format)))
         .series("Objects", starts.iter().map(count))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unnamed_sightings_do_not_count_as_another_hub() {
+        let own = SightingTally { this_hub: true, ..SightingTally::default() };
+        let named = SightingTally { country: Some("EE".into()), ..SightingTally::default() };
+        let sightings = [own, named, SightingTally::default()];
+        assert_eq!(reporters(&sightings[..2]), "2 hubs");
+        assert_eq!(reporters(&sightings), "at least 2 hubs");
+        assert_eq!(reporters(&sightings[2..]), "at least 1 hub");
+    }
 }
