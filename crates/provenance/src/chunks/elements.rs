@@ -1,6 +1,7 @@
 //! Groups units into elements, such as an attribute with its tags. An element lies in one chunk, and is shared only as a whole.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 
@@ -16,14 +17,17 @@ pub(super) struct Element {
 #[derive(Default)]
 pub(super) struct ElementGrouper {
     pub(super) elements: Vec<Element>,
-    by_path: HashMap<Vec<PathStep>, usize>,
+    /// By a keyed 128-bit hash of the path, which takes a fraction of the path's memory.
+    by_path: HashMap<[u64; 2], usize>,
+    hasher: RandomState,
 }
 
 impl ElementGrouper {
     pub(super) fn add(&mut self, position: usize, unit: &Unit) {
         let path = element_path(unit);
         let next = self.elements.len();
-        let number = path.map_or(next, |path| *self.by_path.entry(path.to_vec()).or_insert(next));
+        let hash = path.map(|path| [0_u8, 1].map(|half| self.hasher.hash_one((half, path))));
+        let number = hash.map_or(next, |hash| *self.by_path.entry(hash).or_insert(next));
         if number == next {
             self.elements.push(Element::default());
         }

@@ -25,6 +25,7 @@ pub(super) struct UnitSummary {
 }
 
 /// A unit that has to be written.
+#[derive(Clone, Copy)]
 pub(super) struct NewUnit {
     pub(super) location: Location,
     /// As in `UnitRecord`.
@@ -36,7 +37,7 @@ pub(super) struct NewUnit {
 pub(super) struct Plan {
     pub(super) manifest: Manifest,
     pub(super) base: Option<ChunkedId>,
-    /// By position in the view.
+    /// The locations of the shared units, by position in the view.
     locations: BTreeMap<usize, Location>,
 }
 
@@ -89,11 +90,7 @@ impl Plan {
     }
 
     /// Places the other elements in a new segment, and completes the runs. Returns their units by position.
-    pub(super) fn place_rest(
-        &mut self,
-        units: &[UnitSummary],
-        elements: &[Element],
-    ) -> Result<BTreeMap<usize, NewUnit>> {
+    pub(super) fn place_rest(&mut self, units: &[UnitSummary], elements: &[Element]) -> Result<Vec<Option<NewUnit>>> {
         let is_new =
             |element: &&Element| element.positions.iter().all(|position| !self.locations.contains_key(position));
         let (container, others): (Vec<&Element>, Vec<&Element>) =
@@ -103,17 +100,21 @@ impl Plan {
         let container_units = ends.last().copied().unwrap_or(0);
         cut_chunks(&others, units, &mut ends);
 
-        let mut new = BTreeMap::new();
+        let mut new = vec![None; units.len()];
+        let mut location = Location { segment: self.manifest.segments.len(), leaf: 0 };
         for element in container.into_iter().chain(others) {
             let mut element_units = element.positions.len();
             for position in &element.positions {
-                let location = Location { segment: self.manifest.segments.len(), leaf: new.len() };
-                self.locations.insert(*position, location);
-                new.insert(*position, NewUnit { location, element_units: std::mem::take(&mut element_units) });
+                if let Some(unit) = new.get_mut(*position) {
+                    *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
+                }
+                location = location.after(1);
             }
         }
         self.manifest.segments.push(Segment::new(ends, container_units)?);
-        let locations = Vec::from_iter(self.locations.values().copied());
+        let locations = Vec::from_iter(new.iter().enumerate().filter_map(|(position, unit)| {
+            unit.map(|unit| unit.location).or_else(|| self.locations.get(&position).copied())
+        }));
         for run in locations.chunk_by(|a, b| a.after(1) == *b) {
             self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
         }

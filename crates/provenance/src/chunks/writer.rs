@@ -121,7 +121,7 @@ impl ViewSurvey {
         batch: &mut Batch<'_>,
         id: ChunkedId,
         manifest: &mut Manifest,
-        new: &BTreeMap<usize, NewUnit>,
+        new: &[Option<NewUnit>],
         mut stored: impl Read,
     ) -> Result<()> {
         let mut template_of: HashMap<u64, Option<usize>> = HashMap::new();
@@ -130,7 +130,7 @@ impl ViewSurvey {
         let mut summaries = self.units.iter().enumerate();
         let mut store = |bytes: &[u8]| -> Result<()> {
             let (position, summary) = summaries.next().ok_or_else(wrong_units)?;
-            let Some(&NewUnit { location, element_units }) = new.get(&position) else { return Ok(()) };
+            let Some(&Some(NewUnit { location, element_units })) = new.get(position) else { return Ok(()) };
             let template = summary.shape.and_then(|shape| {
                 let intern = || self.templates.template(shape).map(|template| manifest.templates.intern(template));
                 *template_of.entry(shape).or_insert_with(intern)

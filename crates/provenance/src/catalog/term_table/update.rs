@@ -43,16 +43,18 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     let slots = reused.filter(is_compact).unwrap_or_else(|| (free..).take(new.len()).collect());
 
     let placed = terms.pairs.iter().filter_map(|(term, position)| Some((*term, *slots.get(*position as usize)?)));
-    let added = Vec::from_iter(placed.filter(|(_, slot)| used.get(*slot as usize) != Some(&true)));
+    let mut added = Vec::with_capacity(terms.pairs.len());
+    added.extend(placed.filter(|(_, slot)| used.get(*slot as usize) != Some(&true)));
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
     if stored.len() + stretches + added.len() > TABLE_SIZE_MAX {
         table.keep_in(batch);
         return Ok(false);
     }
-    let mut unposted = Vec::from_iter(added.iter().map(|pair| pair.0));
+    let mut unposted = Vec::from_iter(added.chunk_by(|a, b| a.0 == b.0).filter_map(|pairs| Some(pairs.first()?.0)));
     retain_absent(&mut unposted, &stored);
-    unposted.into_iter().for_each(|term| batch.put(Cf::Index, posting(term, object.as_ref()), []));
+    // The segment comes first, so that its pairs are freed before the postings fill the batch.
     table.add_segment(batch, added)?;
+    unposted.into_iter().for_each(|term| batch.put(Cf::Index, posting(term, object.as_ref()), []));
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
     table.finish(batch);
     Ok(true)
