@@ -39,6 +39,7 @@ pub mod access;
 pub mod benign;
 pub mod catalog;
 mod cleanup;
+pub mod compressed;
 pub mod config;
 mod counted_lock;
 pub mod datasets;

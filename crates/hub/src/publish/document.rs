@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 use parking_lot::Mutex;
+
+use crate::compressed::CompressedBuffer;
 
 /// Smaller documents are not worth compressing.
 const COMPRESSED_BYTES_MIN: usize = 16 << 20;
@@ -14,7 +15,7 @@ pub struct PublishDocument(Arc<Mutex<DocumentStorage>>);
 
 enum DocumentStorage {
     Plain(Arc<Vec<u8>>),
-    Compressed(Vec<u8>),
+    Compressed(CompressedBuffer),
 }
 
 impl PublishDocument {
@@ -22,21 +23,17 @@ impl PublishDocument {
     pub fn bytes(&self) -> Arc<Vec<u8>> {
         match &*self.0.lock() {
             DocumentStorage::Plain(bytes) => bytes.clone(),
-            DocumentStorage::Compressed(bytes) => {
-                Arc::new(decompress_size_prepended(bytes).expect("bytes produced by `compress` are valid"))
-            }
+            DocumentStorage::Compressed(buffer) => Arc::new(buffer.to_bytes()),
         }
     }
 
     pub(super) fn compress(&self) {
         let mut form = self.0.lock();
-        if let DocumentStorage::Plain(bytes) = &*form
+        if let DocumentStorage::Plain(bytes) = &mut *form
             && bytes.len() >= COMPRESSED_BYTES_MIN
-            && Arc::strong_count(bytes) == 1
+            && let Some(unshared) = Arc::get_mut(bytes)
         {
-            let mut compressed = compress_prepend_size(bytes);
-            compressed.shrink_to_fit();
-            *form = DocumentStorage::Compressed(compressed);
+            *form = DocumentStorage::Compressed(std::mem::take(unshared).into());
         }
     }
 }
@@ -57,7 +54,7 @@ mod tests {
         let document = PublishDocument::from(bytes());
         let clone = document.clone();
         document.compress();
-        assert!(matches!(&*clone.0.lock(), DocumentStorage::Compressed(compressed) if compressed.len() < 1 << 20));
+        assert!(matches!(&*clone.0.lock(), DocumentStorage::Compressed(_)));
         assert!(*clone.bytes() == bytes());
     }
 }

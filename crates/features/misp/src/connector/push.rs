@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_gateway::body::BoundedBuffer;
+use cresset_hub::compressed::CompressedBuffer;
 use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent, in_seconds, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
@@ -288,15 +288,17 @@ fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>
 
 /// Like `document`, but serialised portion by portion.
 fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
-    Ok(reader.for_push(&event)?.and_then(|event| {
-        let mut text = BoundedBuffer::with_limit(OBJECT_BYTES_MAX as usize);
+    // The text stays compressed until the decoded event is dropped.
+    let text = reader.for_push(&event)?.and_then(|event| {
+        let mut text = CompressedBuffer::default();
         let mut document = DocumentWriter::new(&mut text).ok()?;
         for portion in event.portions() {
             document.add(for_server(portion.ok()?.into_owned())).ok()?;
         }
         document.finish(&Fields::new()).ok()?;
-        Some(text.finish())
-    }))
+        Some(text)
+    });
+    Ok(text.filter(|text| text.written() as u64 <= OBJECT_BYTES_MAX).map(|text| text.to_bytes()))
 }
 
 /// Converts an event to the form in which a pulling server would store it.
