@@ -1,6 +1,7 @@
 //! Push: sends the server what policy lets this hub's own organisation see. Retractions go first.
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 
 use cresset_hub::compressed::CompressedBuffer;
 use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent, in_seconds, lower_distribution};
@@ -290,7 +291,7 @@ fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>
 fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
     // The text stays compressed until the decoded event is dropped.
     let text = reader.for_push(&event)?.and_then(|event| {
-        let mut text = CompressedBuffer::default();
+        let mut text = EventText::default();
         let mut document = DocumentWriter::new(&mut text).ok()?;
         for portion in event.portions() {
             document.add(for_server(portion.ok()?.into_owned())).ok()?;
@@ -298,7 +299,24 @@ fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, 
         document.finish(&Fields::new()).ok()?;
         Some(text)
     });
-    Ok(text.filter(|text| text.written() as u64 <= OBJECT_BYTES_MAX).map(|text| text.to_bytes()))
+    Ok(text.map(|text| text.0.to_bytes()))
+}
+
+/// The JSON of an event, up to the size limit of an object.
+#[derive(Default)]
+struct EventText(CompressedBuffer);
+
+impl Write for EventText {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.written() + bytes.len() > OBJECT_BYTES_MAX as usize {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Converts an event to the form in which a pulling server would store it.
@@ -308,4 +326,17 @@ fn for_server(mut event: ServedEvent) -> ServedEvent {
     // MISP accepts updates from another server for locked events only.
     event.fields_mut().insert("locked".into(), true.into());
     event
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_of_an_event_stops_at_the_size_limit() {
+        let mut text = EventText::default();
+        text.write_all(b"{").unwrap();
+        let error = text.write_all(&vec![0; OBJECT_BYTES_MAX as usize]).unwrap_err();
+        assert_eq!((error.kind(), text.0.to_bytes()), (io::ErrorKind::FileTooLarge, b"{".to_vec()));
+    }
 }
