@@ -4,7 +4,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | [`text`], [`duration`], [`http`], [`error`], [`inputs`], [`order`], `parallel`, `counted_lock` | Small shared types and helpers |
+//! | [`text`], [`duration`], [`http`], [`error`], [`inputs`], [`order`], [`compressed`], `parallel`, `counted_lock` | Small shared types and helpers |
 //! | [`datasets`] | What features keep, and how it is erased and restored |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
