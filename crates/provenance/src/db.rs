@@ -212,6 +212,14 @@ impl Db {
         }
     }
 
+    /// Frees the memory of a family's recent writes, which RocksDB keeps until its memtable is full.
+    pub(crate) fn flush_memtable(&self, cf: Cf) -> Result<()> {
+        match &self.backend {
+            Backend::Embedded(rocks) => self.flush_family(rocks, cf),
+            Backend::Postgres(_) => Ok(()),
+        }
+    }
+
     fn flush_family(&self, rocks: &RocksBackend, cf: Cf) -> Result<()> {
         let flushed = rocks.flush(cf);
         self.troubles.wrote(&flushed);

@@ -29,6 +29,8 @@ pub(crate) const UNITS_MIN: usize = 256;
 /// So is a view with a larger element, because a chunk is one row.
 const ELEMENT_BYTES_MAX: usize = 16 << 20;
 const BATCH_BYTES: usize = 1 << 20;
+/// The chunks of this many new units take several MiB, which are freed before their index terms are written.
+const FLUSHED_UNITS_MIN: usize = 1 << 16;
 
 /// What the first pass learns about a view.
 pub(crate) struct ViewSurvey {
@@ -113,6 +115,9 @@ impl ViewSurvey {
         }
         batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(&manifest)))?);
         batch.commit_unsynced()?;
+        if new.iter().flatten().count() >= FLUSHED_UNITS_MIN {
+            db.flush_memtable(Cf::Chunk)?;
+        }
         Ok(reference)
     }
 

@@ -18,7 +18,7 @@ pub(super) enum CommitMode {
 /// Memory and file limits.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
-    /// Cache of blocks, indexes and filters of all column families.
+    /// Cache of blocks, indexes and filters, shared by the column families.
     pub cache_bytes: usize,
     /// Unflushed rows of all column families.
     pub memtable_bytes: usize,
@@ -96,7 +96,12 @@ pub(super) fn families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
 
 fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     let mut block = BlockBasedOptions::default();
-    block.set_block_cache(cache);
+    if matches!(cf, Cf::Chunk | Cf::Extract) {
+        // One large object would fill the whole cache, and decrypting these rows costs more than reading them from the page cache.
+        block.disable_cache();
+    } else {
+        block.set_block_cache(cache);
+    }
     let prefix_bytes = cf.filtered_prefix_bytes();
     if !cf.is_only_scanned() {
         block.set_bloom_filter(10.0, false);
