@@ -22,10 +22,12 @@ impl CompressedBuffer {
 
     /// Decompresses the content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.written());
-        self.blocks.iter().for_each(|block| bytes.extend(decompress(block)));
-        bytes.extend_from_slice(&self.tail);
-        bytes
+        expand(self.blocks.iter(), &self.tail)
+    }
+
+    /// Like [`Self::to_bytes`], but frees each block once it is decompressed.
+    pub fn into_bytes(self) -> Vec<u8> {
+        expand(self.blocks.into_iter(), &self.tail)
     }
 }
 
@@ -64,8 +66,13 @@ fn compress(block: &[u8]) -> Box<[u8]> {
     compress_prepend_size(block).as_slice().into()
 }
 
-fn decompress(block: &[u8]) -> Vec<u8> {
-    decompress_size_prepended(block).expect("bytes produced by `compress` are valid")
+fn expand(blocks: impl ExactSizeIterator<Item = impl AsRef<[u8]>>, tail: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(blocks.len() * BLOCK_BYTES + tail.len());
+    for block in blocks {
+        bytes.extend(decompress_size_prepended(block.as_ref()).expect("bytes produced by `compress` are valid"));
+    }
+    bytes.extend_from_slice(tail);
+    bytes
 }
 
 #[cfg(test)]
@@ -83,6 +90,7 @@ mod tests {
                 assert_eq!((buffer.written(), buffer.blocks.len()), (length, length / BLOCK_BYTES));
                 assert!(buffer.blocks.iter().all(|block| block.len() < BLOCK_BYTES / 16));
                 assert!(buffer.to_bytes() == bytes, "{length}");
+                assert!(buffer.into_bytes() == bytes, "{length}");
             }
         }
     }

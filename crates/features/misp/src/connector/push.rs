@@ -299,7 +299,7 @@ fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, 
         document.finish(&Fields::new()).ok()?;
         Some(text)
     });
-    Ok(text.map(|text| text.0.to_bytes()))
+    Ok(text.map(|text| text.0.into_bytes()))
 }
 
 /// The JSON of an event, up to the size limit of an object.
