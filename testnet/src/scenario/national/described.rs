@@ -36,9 +36,17 @@ const CALLERS: [(&str, &str, &str); 3] = [
 
 /// Schemathesis reuses ids from responses, so these routes can revoke the caller's own key. They are called last.
 const REVOKING_PATHS: &str = "^/accounts/.+/(key|disable)$";
-/// Schemathesis cannot encode CBOR, so it sends those routes arbitrary bytes.
-const HOOKS: &str =
-    "import schemathesis\nschemathesis.serializer.alias('application/cbor', 'application/octet-stream')\n";
+/// Schemathesis cannot encode CBOR, so it sends those routes arbitrary bytes. Its workers call `ast.parse`, which is not
+/// thread-safe in Python 3.11 ("AST constructor recursion depth mismatch").
+const HOOKS: &str = "\
+import ast, threading, schemathesis
+schemathesis.serializer.alias('application/cbor', 'application/octet-stream')
+parse, lock = ast.parse, threading.RLock()
+def locked_parse(*args: object, **options: object) -> ast.AST:
+    with lock:
+        return parse(*args, **options)
+ast.parse = locked_parse
+";
 
 pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
     let runtime = Runtime::new()?;
