@@ -4,11 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::Request;
 use axum::http::header::ACCEPT_RANGES;
 use axum::http::{Extensions, HeaderMap, StatusCode, Version};
-use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
-use axum::response::{IntoResponse, Response};
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, DefaultPredicate, Predicate};
@@ -16,9 +14,10 @@ use tower_http::decompression::RequestDecompressionLayer;
 use utoipa::openapi::OpenApi;
 
 use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, close_connection, limit_anonymous};
-use crate::body::{drain_body, is_upload};
+use crate::body::drain_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
+use crate::limits::limit_time;
 use crate::oidc::TokenVerifier;
 use crate::routes::BuiltInRouteState;
 use crate::services::GatewayContext;
@@ -55,7 +54,7 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .fold(Router::from(routes::authenticated()).with_state(state), Router::merge)
         .fallback(no_such_route)
         .method_not_allowed_fallback(no_such_route)
-        .layer(from_fn_with_state(errors, render_errors))
+        .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
     let is_compressible = DefaultPredicate::new().and(has_no_ranges);
@@ -67,7 +66,7 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(is_compressible))
         // Handlers limit the size of a body after decompression.
         .layer(RequestDecompressionLayer::new())
-        .layer(from_fn(limit_time))
+        .layer(from_fn_with_state((RESPONSE_TIMEOUT, errors), limit_time))
         .layer(CatchPanicLayer::new())
         .layer(from_fn(drain_body))
 }
@@ -75,14 +74,6 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
 /// Resumable downloads must not be compressed, because range offsets refer to the file's bytes.
 fn has_no_ranges(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
     !headers.contains_key(ACCEPT_RANGES)
-}
-
-async fn limit_time(request: Request, next: Next) -> Response {
-    if is_upload(request.uri().path()) {
-        return next.run(request).await;
-    }
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request)).await;
-    response.unwrap_or_else(|_| StatusCode::SERVICE_UNAVAILABLE.into_response())
 }
 
 async fn no_such_route() -> HttpError {

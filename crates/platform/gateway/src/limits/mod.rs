@@ -7,6 +7,7 @@ mod proxies;
 mod rate;
 mod responses;
 mod semaphores;
+mod timeout;
 
 pub(crate) use connections::ConnectionLimit;
 pub use padding::{pad_latency, pad_search, padded_search};
@@ -15,3 +16,4 @@ pub(crate) use proxies::TrustedProxies;
 pub(crate) use rate::{RateLimit, quota};
 pub(crate) use responses::ResponseLimit;
 pub use semaphores::KeyedSemaphore;
+pub(crate) use timeout::limit_time;

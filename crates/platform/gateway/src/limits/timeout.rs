@@ -1,0 +1,64 @@
+//! Limits the time until a response begins.
+
+use std::time::Duration;
+
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::Response;
+
+use crate::body::is_upload;
+use crate::error::{ErrorFormats, HttpError};
+
+/// Middleware that responds with status 503 if the handler takes longer than `timeout`.
+pub(crate) async fn limit_time(
+    State((timeout, errors)): State<(Duration, ErrorFormats)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if is_upload(request.uri().path()) {
+        return next.run(request).await;
+    }
+    let uri = request.uri().clone();
+    // The log gets the route's pattern, because a path can contain a searched value.
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    tokio::time::timeout(timeout, next.run(request)).await.unwrap_or_else(|_| {
+        let seconds = timeout.as_secs();
+        tracing::warn!(route = route.as_ref().map(MatchedPath::as_str), seconds, "an HTTPS request timed out");
+        // Work on a blocking thread continues after its handler is dropped.
+        let message = format!(
+            "The request timed out after {seconds} seconds. Try again later, or with less data. A change may still \
+             take effect, so check for it before you send it again."
+        );
+        errors.render(&HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message), uri.path())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::body::{Body, to_bytes};
+    use axum::middleware::from_fn_with_state;
+    use axum::response::IntoResponse;
+    use tower::ServiceExt;
+
+    use super::*;
+    use crate::error::ErrorFormat;
+
+    #[tokio::test]
+    async fn a_timeout_is_explained_in_the_format_of_its_route() {
+        let text = ErrorFormat {
+            prefix: "/text",
+            render: |error| (error.status(), error.message().to_owned()).into_response(),
+        };
+        let router = Router::new()
+            .fallback(std::future::pending::<()>)
+            .layer(from_fn_with_state((Duration::ZERO, ErrorFormats([text].into())), limit_time));
+        for (path, start) in [("/events", r#"{"name":"The request timed out"#), ("/text", "The request timed out")] {
+            let response = router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+            let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+            assert!(body.starts_with(start.as_bytes()), "{body:?}");
+        }
+    }
+}
