@@ -198,6 +198,8 @@ pub(crate) enum PkiError {
     Rescue(#[from] RescueError),
     #[error(transparent)]
     Departure(#[from] ProvenLeafError),
+    #[error("the hub ended its log at {ended}, but this machine's clock shows {now}")]
+    LogEndsInFuture { ended: String, now: String },
     #[error(transparent)]
     Succession(#[from] SuccessionError),
     #[error(transparent)]
@@ -327,6 +329,9 @@ impl PkiError {
                 "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
             Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower ceiling with `--ceiling`"),
+            Self::LogEndsInFuture { .. } => {
+                Some("correct this machine's clock; if it is right, wait until that time, or use `--remove`")
+            }
             Self::Seated(_) => Some("use `--replace-officer` to change an officer's keys"),
             Self::Group(GroupError::Fault(GroupDocumentError::RefusedMember(_))) => {
                 Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")

@@ -6,13 +6,15 @@ use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::manifest::EndReason;
+use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::packet::PartKind;
-use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
+use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeafError};
 use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
 use cresset_protocol::membership::roster::{HubStatus, RosterBody, VersionRange};
 use cresset_protocol::membership::succession::SuccessionRequest;
@@ -145,7 +147,9 @@ fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextA
             SuccessionRequest::from_bytes(&files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::GenerationRequest])?)?;
         let checked = request.check(prev, body.issued, &Verifier)?;
         let hub = checked.manifest().hub;
-        body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, body.issued));
+        // A hub stops signing before it creates the next manifest.
+        let end = key_period_end(body.issued, checked.manifest().created)?;
+        body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, end));
         let before = checked.before();
         let reason = match before.reason {
             EndReason::Planned => "as planned",
@@ -164,12 +168,27 @@ fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &N
     for path in &arguments.left {
         let departure: Departure = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
         let checked = departure.departs(prev, &Verifier)?;
+        let end = key_period_end(body.issued, checkpoint_time(&departure)?)?;
         for hub in body.hubs.iter_mut().filter(|hub| hub.id == checked.hub) {
-            checked.apply(hub, body.issued);
+            checked.apply(hub, end);
             words.push(format!("! {} has left and says: {}", hub.domain, destruction_words(checked.destruction)));
         }
     }
     Ok(words)
+}
+
+fn checkpoint_time(departure: &Departure) -> Result<UnixSeconds, ProvenLeafError> {
+    let (_, time) = SignedCheckpoint::claims(&ProofFile::parse(&departure.proof)?.note)?;
+    Ok(time)
+}
+
+/// The exclusive end of a log's last key period. The hub's clock may be ahead of this one, and a checkpoint outside the period would
+/// make the log invalid for good.
+fn key_period_end(issued: UnixSeconds, last_signed: UnixSeconds) -> Result<UnixSeconds> {
+    if last_signed.0.saturating_sub(issued.0) > CLOCK_SKEW_SECONDS_MAX {
+        return Err(PkiError::LogEndsInFuture { ended: clock::words(last_signed), now: clock::words(issued) });
+    }
+    Ok(issued.max(UnixSeconds(last_signed.0.saturating_add(1))))
 }
 
 /// Applies hubs' key renewals. Signing the roster is their only approval.

@@ -9,6 +9,7 @@ mod consortium;
 mod hostile;
 mod hubs;
 mod issuing_path;
+mod log_end;
 mod openings;
 mod packets;
 mod partners;
