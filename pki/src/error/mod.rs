@@ -329,9 +329,7 @@ impl PkiError {
                 "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
             Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower ceiling with `--ceiling`"),
-            Self::LogEndsInFuture { .. } => {
-                Some("correct this machine's clock; if it is right, wait until that time, or use `--remove`")
-            }
+            Self::LogEndsInFuture { .. } => Some("correct this machine's clock; if it is right, wait until that time"),
             Self::Seated(_) => Some("use `--replace-officer` to change an officer's keys"),
             Self::Group(GroupError::Fault(GroupDocumentError::RefusedMember(_))) => {
                 Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")

@@ -42,10 +42,11 @@ impl ProvenLeaf {
 }
 
 impl CheckedDeparture {
-    /// Marks the hub as left and ends its log key period at `issued`, so that the keys cannot sign after CLOSE.
-    pub fn apply(&self, hub: &mut HubEntry, issued: UnixSeconds) {
+    /// Marks the hub as left and ends its log key period at `end`, so that the keys cannot sign after CLOSE. `end` is exclusive,
+    /// and must be later than the log's last checkpoint.
+    pub fn apply(&self, hub: &mut HubEntry, end: UnixSeconds) {
         hub.status = HubStatus::Left;
-        hub.end_log_keys(issued);
+        hub.end_log_keys(end);
     }
 }
 

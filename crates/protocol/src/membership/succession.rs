@@ -104,10 +104,10 @@ impl CheckedSuccession {
         &self.before
     }
 
-    /// Lists the new log and ends the key period of the one before, in the entry of a roster issued at `issued`.
-    pub fn apply(&self, hub: &mut HubEntry, issued: UnixSeconds) {
+    /// Lists the new log and ends the key period of the one before at `end`, which must be later than that log's last checkpoint.
+    pub fn apply(&self, hub: &mut HubEntry, end: UnixSeconds) {
         let log = self.manifest();
-        hub.end_log_keys(issued);
+        hub.end_log_keys(end);
         let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
         hub.logs.push(LogEntry { id: self.log_id(), origin: log.origin.as_str().to_owned(), keys });
     }
