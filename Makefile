@@ -12,7 +12,7 @@ WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs optimised softtoken demo console package install test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -50,17 +50,6 @@ console: programs ## three hubs with a month of invented traffic; prints a link 
 	@$(CRESSET_BIN)/cresset-testnet up --month --dir "$(CONSOLE_DIR)"
 	@echo
 	@$(CRESSET_BIN)/cresset --config "$(CONSOLE_DIR)/at/cresset.toml" console link duty-officer
-
-# BIN=DIRECTORY packages or installs programs that are already built.
-BIN ?= $(OPTIMISED_BIN)
-PREFIX ?= /usr/local
-BUILD_UNLESS_GIVEN := $(if $(filter file,$(origin BIN)),optimised)
-
-package: $(BUILD_UNLESS_GIVEN) ## Debian packages and a tarball in dist/
-	deploy/package/build "$(BIN)" dist
-
-install: $(BUILD_UNLESS_GIVEN) ## install below PREFIX (default /usr/local)
-	for part in cresset cresset-pki cresset-audit; do DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" deploy/package/stage "$(BIN)" $$part || exit; done
 
 test-install: package ## lintian, then the packages and the Ansible role in a fresh Debian 12 (root); OLDER=DIRECTORY has packages to upgrade from
 	@./.ci/setup lintian debootstrap systemd-container iproute2 procps ansible-core ansible-lint openssh-client pebble chromium \
@@ -146,3 +135,5 @@ bench-micro: setup ## single components, with criterion
 
 bench-large: setup ## growth of the store up to ten million leaves, and the audit of one million (minutes, and 8 GiB of disk)
 	CRESSET_BENCH_LARGE=1 $(CARGO_OPTIMISED) bench --bench growth --bench scale
+
+include deploy/package/release.mk
