@@ -167,7 +167,3 @@ pub enum PackageError {
     #[error("cannot build a consistency proof")]
     Prove(#[from] ProveError),
 }
-
-#[cfg(test)]
-#[path = "package_tests.rs"]
-mod tests;

@@ -390,7 +390,3 @@ pub enum ShareError {
     #[error("the logs in a HEADS record are unsorted or too many, or include the record's own log")]
     Heads,
 }
-
-#[cfg(test)]
-#[path = "public_tests.rs"]
-mod tests;

@@ -243,7 +243,3 @@ pub enum AssociateError {
     #[error(transparent)]
     Approval(#[from] ApprovalError),
 }
-
-#[cfg(test)]
-#[path = "associate_tests.rs"]
-mod tests;

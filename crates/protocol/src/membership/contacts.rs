@@ -227,7 +227,3 @@ pub enum ContactError {
     #[error("contact cards are not sorted by hub, or contain duplicates")]
     Order,
 }
-
-#[cfg(test)]
-#[path = "contacts_tests.rs"]
-mod tests;

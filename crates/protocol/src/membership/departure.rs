@@ -49,7 +49,3 @@ impl CheckedDeparture {
         hub.end_log_keys(end);
     }
 }
-
-#[cfg(test)]
-#[path = "departure_tests.rs"]
-mod tests;

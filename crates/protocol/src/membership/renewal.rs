@@ -353,7 +353,3 @@ pub enum RenewalError {
     #[error("possession of the {0} key is not proven")]
     Possession(&'static str),
 }
-
-#[cfg(test)]
-#[path = "renewal_tests.rs"]
-mod tests;

@@ -151,7 +151,3 @@ pub enum RescueError {
         active: usize,
     },
 }
-
-#[cfg(test)]
-#[path = "rescue_tests.rs"]
-mod tests;

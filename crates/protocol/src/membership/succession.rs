@@ -141,7 +141,3 @@ pub enum SuccessionError {
     #[error("possession of the {0} key is not proven")]
     Possession(&'static str),
 }
-
-#[cfg(test)]
-#[path = "succession_tests.rs"]
-mod tests;

@@ -98,7 +98,3 @@ impl SameVersionRosters {
         all.filter(|roster| roster.digest() == proven.digest()).for_each(|roster| *roster = Arc::clone(proven));
     }
 }
-
-#[cfg(test)]
-#[path = "twins_tests.rs"]
-mod tests;

@@ -312,7 +312,3 @@ pub enum RosterError {
     #[error(transparent)]
     Root(#[from] RootHandoverError),
 }
-
-#[cfg(test)]
-#[path = "verify_tests.rs"]
-mod tests;

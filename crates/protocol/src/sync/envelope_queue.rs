@@ -256,7 +256,3 @@ impl EnvelopeSource {
         others.min_by_key(|(_, peer)| (peer.requests, peer.line.len())).map(|(hub, _)| *hub)
     }
 }
-
-#[cfg(test)]
-#[path = "envelope_queue_tests.rs"]
-mod tests;

@@ -5,7 +5,9 @@
 mod cbor_vectors;
 mod coarser;
 mod consortium;
+mod log;
 mod log_example;
+mod membership;
 mod merkle_vectors;
 mod mutation;
 mod sync;

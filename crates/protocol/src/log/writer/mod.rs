@@ -252,8 +252,3 @@ impl Writer {
         self.answer_late(now, out);
     }
 }
-
-#[cfg(test)]
-mod crash_tests;
-#[cfg(test)]
-mod tests;

@@ -2,5 +2,6 @@
 
 mod announcement;
 mod engine;
+mod envelope_queue;
 mod forks;
 mod harness;

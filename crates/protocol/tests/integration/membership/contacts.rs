@@ -1,4 +1,7 @@
-use super::*;
+//! Tests for the encoding and limits of contacts.
+
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, ContactError};
 
 fn contact() -> Contact {
     Contact {

@@ -1,19 +1,26 @@
 //! Tests for each rule and failure mode of the writer.
 
+mod crashes;
+
 use std::sync::Arc;
 
-use super::*;
-use crate::ids::{TreeSize, UnixSeconds};
-use crate::limits::FLUSH_BYTES_MAX;
-use crate::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
-use crate::log::merkle::leaf_hash;
-use crate::signing::{
+use cresset_protocol::ids::{HubId, LeafIndex, TreeSize, UnixSeconds};
+use cresset_protocol::limits::FLUSH_BYTES_MAX;
+use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::merkle::{Frontier, leaf_hash};
+use cresset_protocol::log::writer::{
+    AppendOutcome, AppendTicket, BootId, Durability, FenceValue, GateOpenReason, Head, Lane, LogWriterInput,
+    LogWriterOutput, PeerHeadReport, UnsignedHead, Writer, WriterConfig, WriterResumeState, WriterStep, WriterTime,
+    WriterTiming,
+};
+use cresset_protocol::signing::{
     LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey,
     P384Signature, SignatureVerifier,
 };
 
 /// Signatures are repeated bytes of a hash of key and message.
-pub(super) struct HashVerifier;
+struct HashVerifier;
 
 fn tag(key: &[u8], message: &[u8]) -> u8 {
     leaf_hash(&[key, message].concat()).0[0]
@@ -33,11 +40,11 @@ impl SignatureVerifier for HashVerifier {
     }
 }
 
-pub(super) fn keys() -> LogKeys {
+fn keys() -> LogKeys {
     LogKeys { p384: P384PublicKey::from([1; 97]), ml_dsa_65: MlDsa65PublicKey::from([2; 1952]) }
 }
 
-pub(super) fn sign(checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedCheckpoint {
+fn sign(checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedCheckpoint {
     let message = checkpoint.bytes_to_sign(timestamp);
     let signatures = LogSignatures {
         p384: P384Signature::from([tag(keys().p384.as_bytes(), message.as_bytes()); 96]),
@@ -46,11 +53,11 @@ pub(super) fn sign(checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedChec
     SignedCheckpoint { checkpoint, timestamp, signatures }
 }
 
-pub(super) fn at(millis: u64) -> WriterTime {
+fn at(millis: u64) -> WriterTime {
     WriterTime { wall: UnixSeconds(1_800_000_000 + millis / 1_000), millis }
 }
 
-pub(super) fn config(active_hubs: usize, boot: u8) -> WriterConfig {
+fn config(active_hubs: usize, boot: u8) -> WriterConfig {
     WriterConfig {
         origin: Origin::new("at.example", 1).unwrap(),
         keys: vec![LogKeyPeriod::from_the_start(keys())],

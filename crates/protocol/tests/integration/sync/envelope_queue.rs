@@ -1,4 +1,11 @@
-use super::*;
+//! Tests for the order, retries and limits of envelope downloads.
+
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
+use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX};
+use cresset_protocol::sync::envelope_queue::{
+    EnvelopeQueue, EnvelopeRequest, EnvelopeSource, LeafPosition, QUEUED_PER_ORIGIN_MAX, QueueInput,
+    REQUESTS_PER_PEER_MAX, WantedEnvelope,
+};
 
 const A: HubId = HubId([1; 16]);
 const B: HubId = HubId([2; 16]);

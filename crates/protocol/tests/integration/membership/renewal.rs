@@ -1,9 +1,14 @@
 //! Tests for each way a renewal can be invalid, and for applying a valid one.
 
-use super::super::fixtures::*;
-use super::super::verify::{check_unsigned, passed_changeover, verify_next};
-use super::*;
-use crate::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
+use cresset_protocol::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX, KEYS_PER_HUB_MAX};
+use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalError, RenewalPossession, RenewalRequest};
+use cresset_protocol::membership::verify::{check_unsigned, passed_changeover, verify_next};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+
+use super::fixtures::*;
 
 fn roster() -> VerifiedRoster {
     let founding = founding();

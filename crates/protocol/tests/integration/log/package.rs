@@ -1,10 +1,13 @@
-use super::*;
-use crate::ids::{Binding, Commitment, UnixSeconds};
-use crate::limits::SHARE_BYTES_MAX;
-use crate::log::checkpoint::Origin;
-use crate::log::leaf::{Leaf, LeafFlags, LeafKind};
-use crate::log::merkle::MemoryTree;
-use crate::log::record::{Blinding, Opening};
+//! Tests for the encoding and limits of packages.
+
+use cresset_protocol::ids::{Binding, Commitment, ConsortiumId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::limits::{FRAME_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::checkpoint::{Checkpoint, Origin};
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+use cresset_protocol::log::merkle::{Frontier, MemoryTree, MerkleError};
+use cresset_protocol::log::package::{Package, PackageError, VerifiedPackage};
+use cresset_protocol::log::record::{Blinding, Opening};
 use proptest::prelude::*;
 
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);

@@ -1,13 +1,16 @@
 //! Tests for conflicting rosters, caused by stolen keys or mistakes, and their resolution.
 
-use super::super::chain::{RosterAcceptance, RosterChain, RosterFile};
-use super::super::fixtures::*;
-use super::super::roster::*;
-use super::super::verify::{RosterError, verify_next};
-use super::*;
-use crate::codec;
-use crate::ids::*;
-use crate::limits::ROSTER_CHAIN_MAX;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, RosterVersion};
+use cresset_protocol::limits::ROSTER_CHAIN_MAX;
+use cresset_protocol::membership::chain::RosterAcceptance;
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::twins::RosterConflictEvidence;
+use cresset_protocol::membership::verify::{RosterError, verify_next};
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
+
+use super::fixtures::*;
 
 const REMOVED: HubId = HubId([3; 16]);
 

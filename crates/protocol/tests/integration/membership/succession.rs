@@ -1,10 +1,14 @@
 //! Tests for invalid and valid requests for a new log generation.
 
-use super::super::fixtures::*;
-use super::super::verify::{check_unsigned, verify_next};
-use super::*;
-use crate::ids::Country;
-use crate::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, LogId, UnixSeconds};
+use cresset_protocol::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX};
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::succession::{SuccessionError, SuccessionRequest};
+use cresset_protocol::membership::verify::{check_unsigned, verify_next};
+
+use super::fixtures::*;
 
 fn roster() -> VerifiedRoster {
     let founding = founding();
@@ -63,7 +67,7 @@ fn possession_is_proven_by_the_known_hub_and_both_new_keys() {
     let hub = roster.hubs()[0].clone();
     let manifest = next_manifest(roster.consortium(), &hub);
     let good = succession(&manifest, &hub);
-    let thief = succession(&manifest, &super::super::fixtures::hub(8, Country::parse("FI").unwrap().as_str()));
+    let thief = succession(&manifest, &crate::membership::fixtures::hub(8, Country::parse("FI").unwrap().as_str()));
     let check = |request: SuccessionRequest, expected: SuccessionError| {
         assert_eq!(request.check(&roster, later(100), &FakeVerifier), Err(expected));
     };

@@ -1,14 +1,18 @@
 //! Tests for valid and invalid departure proofs.
 
-use super::super::fixtures::*;
-use super::super::verify::{check_unsigned, verify_next};
-use super::*;
-use crate::codec;
-use crate::ids::{LogId, RosterDigest, RosterVersion};
-use crate::log::kinds::KindTag;
-use crate::log::manifest::EndReason;
-use crate::log::public::{CloseShare, RosterShare};
-use crate::suite::Suite;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::manifest::EndReason;
+use cresset_protocol::log::public::{CloseShare, DestructionStatus, PublicShare, RosterShare};
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::departure::CheckedDeparture;
+use cresset_protocol::membership::proven_leaf::{ProvenLeaf, ProvenLeafError};
+use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::membership::verify::{check_unsigned, verify_next};
+use cresset_protocol::suite::Suite;
+
+use super::fixtures::*;
 
 const SUITE: Suite = Suite::Hybrid2026;
 

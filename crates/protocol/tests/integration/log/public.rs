@@ -1,7 +1,20 @@
-use super::*;
-use crate::ids::{Commitment, RosterDigest};
-use crate::log::heads::HeadsTable;
-use crate::log::leaf::LeafFlags;
+//! Tests for public log records.
+
+use cresset_protocol::ids::{
+    Binding, Commitment, KeyPeriod, LeafIndex, LogId, NodeHash, PolicyDigest, RosterDigest, RosterVersion, TreeSize,
+    UnixSeconds,
+};
+use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::heads::{HeadsTable, LogHead};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+use cresset_protocol::log::manifest::{EndReason, log_id_of};
+use cresset_protocol::log::public::{
+    CloseShare, ContinuesShare, EraseCause, EraseShare, ErasedExtent, GenesisShare, HeadsShare, KeyEpochShare,
+    PolicyShare, PublicShare, RosterShare, ShareError,
+};
+use cresset_protocol::suite::Suite;
 
 const LOG: LogId = LogId([8; 32]);
 const SUITE: Suite = Suite::Hybrid2026;

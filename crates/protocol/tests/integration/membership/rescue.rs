@@ -1,24 +1,27 @@
 //! Tests for valid and invalid rescues of a three-hub consortium that has lost its officers, and for replacing its root.
 
+use cresset_protocol::codec;
+use cresset_protocol::ids::{PolicyDigest, RosterDigest, UnixSeconds};
+use cresset_protocol::log::checkpoint::{NoteError, Origin};
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::proof_file::ProofFile;
+use cresset_protocol::log::public::{PublicShare, RosterShare};
+use cresset_protocol::log::record::OpeningError;
+use cresset_protocol::membership::chain::RosterAcceptance;
+use cresset_protocol::membership::digest::{consortium_id, p384_spki, roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::extensions::RosterExtensions;
+use cresset_protocol::membership::proven_leaf::ProvenLeafError;
+use cresset_protocol::membership::rescue::{Consent, RescueError, RescueProof, RootEndorsement, rescue_signing_bytes};
+use cresset_protocol::membership::root_handover::{CaCertificates, HandoverTerms, RootHandover, RootHandoverError};
+use cresset_protocol::membership::roster::{HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::verify::{RosterError, verify_founding, verify_next};
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
+use cresset_protocol::signing::{LogKeys, MlDsa65PublicKey, P384PublicKey};
+use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
-use super::super::chain::{RosterAcceptance, RosterChain, RosterFile};
-use super::super::digest::{consortium_id, p384_spki, roster_digest, roster_signing_bytes};
-use super::super::extensions::RosterExtensions;
-use super::super::fixtures::*;
-use super::super::root_handover::{CaCertificates, HandoverTerms, RootHandover, RootHandoverError};
-use super::super::roster::{RosterBody, SignedRoster};
-use super::super::verify::{RosterError, verify_founding, verify_next};
-use super::*;
-use crate::codec;
-use crate::ids::PolicyDigest;
-use crate::log::checkpoint::{NoteError, Origin};
-use crate::log::key_period::LogKeyPeriod;
-use crate::log::kinds::KindTag;
-use crate::log::proof_file::ProofFile;
-use crate::log::record::OpeningError;
-use crate::signing::{LogKeys, MlDsa65PublicKey, P384PublicKey};
-use crate::suite::Suite;
+use super::fixtures::*;
 
 const NEW: [&str; 3] = ["officer-7", "officer-8", "officer-9"];
 
@@ -253,7 +256,8 @@ fn replacement(signer: &P384PublicKey, change: fn(&mut HandoverTerms)) -> Signed
     let mut terms = HandoverTerms { old, new, expires: body.issued };
     change(&mut terms);
     let signature = stretch(signer.as_bytes(), &terms.signing_bytes(&before.consortium())).into();
-    let fields = RosterExtensions { root: Some(RootHandover { terms, signature }), ..RosterExtensions::default() };
+    let mut fields = RosterExtensions::default();
+    fields.root = Some(RootHandover { terms, signature });
     let mut signed = sign(&body, &OFFICERS[..2]);
     signed.body = fields.append_to(&signed.body).unwrap();
     let message = roster_signing_bytes(&before.consortium(), body.version, &roster_digest(&signed.body));

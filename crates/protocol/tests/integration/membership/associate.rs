@@ -1,9 +1,18 @@
-use super::super::approval::{ApprovalBody, ApprovalVerdict};
-use super::super::fixtures::*;
-use super::super::roster::HubStatus;
-use super::super::verify::{RosterError, verify_next};
-use super::*;
-use crate::ids::HubId;
+//! Tests for associates and the rosters that list them.
+
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, UnixSeconds};
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalError, ApprovalVerdict};
+use cresset_protocol::membership::associate::{
+    Associate, AssociateDataKind, AssociateError, AssociateRequest, AssociateRole, CheckedAssociate, MANDATE,
+};
+use cresset_protocol::membership::enrolment::VettingEvidence;
+use cresset_protocol::membership::roster::{HubStatus, RosterBody};
+use cresset_protocol::membership::rules::RosterBodyError;
+use cresset_protocol::membership::verify::{RosterError, verify_next};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::signing::EncryptionPublicKey;
+
+use super::fixtures::*;
 
 fn key(name: &str) -> EncryptionPublicKey {
     stretch::<1665>(b"associate", name.as_bytes()).into()
@@ -133,7 +142,10 @@ fn associates_never_count_as_hubs() {
     });
     let with = with.unwrap();
     assert_eq!(with.active_hubs().count(), plain.active_hubs().count());
-    assert_eq!(super::super::rules::stanza_count(with.body()), super::super::rules::stanza_count(plain.body()));
+    assert_eq!(
+        cresset_protocol::membership::rules::stanza_count(with.body()),
+        cresset_protocol::membership::rules::stanza_count(plain.body())
+    );
     assert_eq!(with.warnings(NOW), plain.warnings(NOW));
     assert_eq!(with.hubs_in(Country::parse("EU").unwrap()).count(), 0);
     assert!(with.find("auditor").is_err() && with.find("eu").is_err());

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::tests::{at, config, sign};
-use super::*;
-use crate::ids::{NodeHash, TreeSize};
-use crate::log::merkle::leaf_hash;
+use cresset_protocol::ids::{HubId, NodeHash, TreeSize};
+use cresset_protocol::log::merkle::{Frontier, leaf_hash};
+use cresset_protocol::log::writer::{
+    AppendOutcome, AppendTicket, Durability, FenceValue, Head, Lane, LogWriterInput, LogWriterOutput, PeerHeadReport,
+    UnsignedHead, Writer, WriterResumeState, WriterStep, WriterTime,
+};
+
+use super::{at, config, sign};
 
 /// SplitMix64: small, seeded, good enough to choose what happens next.
 struct Random(u64);

@@ -1,23 +1,29 @@
 //! Tests for invalid suspensions, enrolment requests and approvals.
 
+use cresset_protocol::codec;
+use cresset_protocol::ids::{
+    ConsortiumId, Country, GroupId, HubId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds,
+};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalError, ApprovalVerdict};
+use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::enrolment::{
+    CheckedEnrolment, EnrolmentBody, EnrolmentError, EnrolmentRequest, PossessionProofs, VettingEvidence,
+};
+use cresset_protocol::membership::group::{
+    GroupDocumentError, PLAINTEXT_BYTES, SealedDocument, document_len, plan_stanzas,
+};
+use cresset_protocol::membership::rescue::rescue_signing_bytes;
+use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, Officer};
+use cresset_protocol::membership::rules::RosterBodyError;
+use cresset_protocol::membership::snapshot::RosterWarning;
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody, SuspensionError, Suspensions};
+use cresset_protocol::membership::verify::verify_next;
+use cresset_protocol::membership::{RosterChain, RosterFile};
 use sha2::{Digest, Sha256};
 
-use super::approval::*;
-use super::chain::{RosterChain, RosterFile};
-use super::digest::*;
-use super::enrolment::*;
 use super::fixtures::*;
-use super::group::*;
-use super::rescue::rescue_signing_bytes;
-use super::roster::*;
-use super::rules::RosterBodyError;
-use super::snapshot::RosterWarning;
-use super::suspension::*;
-use super::verify::verify_next;
-use crate::codec;
-use crate::ids::*;
-use crate::log::checkpoint::Origin;
-use crate::log::manifest::LogManifest;
 
 fn chain() -> RosterChain {
     let founding = founding();
@@ -228,7 +234,7 @@ fn possession_of_every_signing_key_is_needed() {
     };
     check(PossessionProofs { tls: other.tls, ..good.clone() }, "tls");
     check(PossessionProofs { authentication: other.authentication, ..good.clone() }, "authentication");
-    let log = |p384: &PossessionProofs, ml_dsa: &PossessionProofs| crate::signing::LogSignatures {
+    let log = |p384: &PossessionProofs, ml_dsa: &PossessionProofs| cresset_protocol::signing::LogSignatures {
         p384: p384.log.p384.clone(),
         ml_dsa_65: ml_dsa.log.ml_dsa_65.clone(),
     };
@@ -419,9 +425,9 @@ fn stanzas_go_to_every_hub_in_standing_and_every_officer() {
 /// The values of the specification's examples, recomputed.
 #[test]
 fn the_examples_of_the_specification_hold() {
-    let text = include_str!("../../../../protocol-spec/05-membership.md");
+    let text = include_str!("../../../../../protocol-spec/05-membership.md");
     let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
-    let keys = crate::signing::OfficerKeys { p384: [1; 97].into(), ml_dsa_87: [2; 2592].into() };
+    let keys = cresset_protocol::signing::OfficerKeys { p384: [1; 97].into(), ml_dsa_87: [2; 2592].into() };
     let mut body = founding_body();
     body.name = "Example".to_owned();
     body.nonce = [4; 32];

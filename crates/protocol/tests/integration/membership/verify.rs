@@ -1,11 +1,20 @@
-use super::super::chain::{ChainError, RosterChain, RosterFile};
-use super::super::fixtures::*;
-use super::super::roster::*;
-use super::super::rules::RosterBodyError;
-use super::super::snapshot::RosterValidity;
-use super::*;
-use crate::ids::*;
-use crate::limits::OFFICERS_MAX;
+//! Tests for valid and invalid rosters and roster chains.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{
+    ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds,
+};
+use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_BYTES_MAX};
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::membership::chain::ChainError;
+use cresset_protocol::membership::digest::consortium_id;
+use cresset_protocol::membership::roster::{GroupEntry, HubEntry, HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::rules::RosterBodyError;
+use cresset_protocol::membership::snapshot::RosterValidity;
+use cresset_protocol::membership::verify::{RosterError, verify_founding, verify_next};
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
+
+use super::fixtures::*;
 
 fn with_three_hubs() -> VerifiedRoster {
     let founding = founding();
@@ -209,7 +218,10 @@ fn no_key_serves_twice() {
     check(|hubs| hubs[3].recovery_key = hubs[0].recovery_key.clone(), "encryption key");
     check(|hubs| hubs[3].recovery_key = hubs[3].encryption_keys[0].key.clone(), "encryption key");
     check(
-        |hubs| hubs[3].tls_keys = vec![super::super::digest::p384_spki_digest(&hubs[0].logs[0].keys[0].keys.p384)],
+        |hubs| {
+            hubs[3].tls_keys =
+                vec![cresset_protocol::membership::digest::p384_spki_digest(&hubs[0].logs[0].keys[0].keys.p384)]
+        },
         "tls key",
     );
 }
@@ -243,7 +255,7 @@ fn hub_entries_are_well_formed() {
         RosterBodyError::GroupDocument {
             group: GroupId([1; 16]),
             len: 1,
-            expected: super::super::group::document_len(6),
+            expected: cresset_protocol::membership::group::document_len(6),
         },
     );
 }

@@ -1,28 +1,36 @@
 //! Rosters for tests, signed with keyed hashes in place of signatures.
 
-use sha2::{Digest, Sha256};
-
-use super::VerifiedRoster;
-use super::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
-use super::enrolment::{
+use cresset_protocol::codec;
+use cresset_protocol::ids::{
+    Binding, ConsortiumId, Country, HubId, KeyPeriod, LeafIndex, LogId, NodeHash, RosterVersion, TreeSize, UnixSeconds,
+};
+use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::leaf::{Leaf, LeafFlags};
+use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration};
+use cresset_protocol::log::merkle::{MemoryTree, prove_inclusion, root_of};
+use cresset_protocol::log::proof_file::ProofFile;
+use cresset_protocol::log::public::PublicShare;
+use cresset_protocol::log::record::{Blinding, Opening};
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::enrolment::{
     DESIGNATION, EnrolmentBody, EnrolmentRequest, PossessionProofs, VettingEvidence, possession_bytes,
 };
-use super::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
-use super::roster::*;
-use super::succession::SuccessionRequest;
-use super::verify::verify_founding;
-use crate::codec;
-use crate::ids::*;
-use crate::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
-use crate::log::key_period::LogKeyPeriod;
-use crate::log::leaf::{Leaf, LeafFlags};
-use crate::log::manifest::{EndReason, LogManifest, PreviousGeneration};
-use crate::log::merkle::{MemoryTree, prove_inclusion, root_of};
-use crate::log::proof_file::ProofFile;
-use crate::log::public::PublicShare;
-use crate::log::record::{Blinding, Opening};
-use crate::signing::*;
-use crate::suite::Suite;
+use cresset_protocol::membership::proven_leaf::ProvenLeaf;
+use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
+use cresset_protocol::membership::roster::{
+    EncryptionKeyEntry, Endpoint, HubEntry, HubStatus, LogEntry, Officer, PqCustody, RosterBody, RosterSignature,
+    SignedRoster, VersionRange,
+};
+use cresset_protocol::membership::succession::SuccessionRequest;
+use cresset_protocol::membership::verify::verify_founding;
+use cresset_protocol::signing::{
+    LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, OfficerKeys,
+    OfficerSignatures, P384PublicKey, P384Signature, SignatureVerifier,
+};
+use cresset_protocol::suite::Suite;
+use sha2::{Digest, Sha256};
 
 pub(super) const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
 pub(super) const OFFICERS: [&str; 3] = ["officer-1", "officer-2", "officer-3"];
