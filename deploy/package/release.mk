@@ -1,13 +1,36 @@
-# The targets that package and install Cresset. The Makefile includes this file.
-.PHONY: package install
+# The targets that package, install and release Cresset. The Makefile includes this file.
+.PHONY: site-tools site package install check-api release-keys release test-release
 
 # BIN=DIRECTORY packages or installs programs that are already built.
 BIN ?= $(OPTIMISED_BIN)
 PREFIX ?= /usr/local
+DIST := dist
+SITE := $(DIST)/site
 BUILD_UNLESS_GIVEN := $(if $(filter file,$(origin BIN)),optimised)
 
-package: $(BUILD_UNLESS_GIVEN) ## Debian packages and a tarball in dist/
-	deploy/package/build "$(BIN)" dist
+# Set-up needs Rust, and somebody who only edits the manual may have none.
+site-tools:
+	@/usr/bin/python3 -c 'import markdown_it' 2>/dev/null || ./.ci/setup python3-markdown-it
+
+site: site-tools ## the manual with search, for offline use, in dist/site/
+	@deploy/package/site/build.py "$(SITE)"
+
+package: site-tools $(BUILD_UNLESS_GIVEN) ## Debian packages, a tarball and SBOMs in dist/, unsigned
+	deploy/package/build "$(BIN)" "$(DIST)"
 
 install: $(BUILD_UNLESS_GIVEN) ## install below PREFIX (default /usr/local)
 	for part in cresset cresset-pki cresset-audit; do DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" deploy/package/stage "$(BIN)" $$part || exit; done
+
+check-api: setup ## the public Rust items of the last release are unchanged
+	@last=$$(deploy/package/last-release) && deploy/package/api/check.py "$${last% *}"
+
+release-keys: ## new signing keys in KEYS=DIRECTORY
+	@./.ci/verifier-python -B deploy/package/signatures.py generate "$(or $(KEYS),$(error name a new directory with KEYS=DIRECTORY))"
+	@sha256sum "$(KEYS)"/*.pub
+
+# No prerequisites: the script first removes the previous release, and builds only after its checks.
+release: ## check the public Rust items, package, and sign with KEYS=DIRECTORY, into dist/release/
+	@deploy/package/release "$(DIST)" "$(KEYS)" "$(BIN)" $(BUILD_UNLESS_GIVEN)
+
+test-release: ## a release with throw-away keys verifies, and runs the demo in a Debian without a compiler (root)
+	@deploy/package/test-release
