@@ -8,8 +8,6 @@ mod format;
 mod geometry;
 mod message;
 mod schema;
-#[cfg(test)]
-mod tests;
 mod validate;
 mod vocabulary;
 

@@ -4,8 +4,6 @@ mod domain;
 mod file;
 mod network;
 mod product;
-#[cfg(test)]
-mod tests;
 mod victims;
 
 use std::cmp::Ordering;

@@ -7,8 +7,6 @@ mod format;
 mod key;
 mod manifest;
 mod schema;
-#[cfg(test)]
-mod tests;
 
 pub use format::AttachmentFormat;
 pub use key::{ContentKey, without_key};

@@ -14,9 +14,9 @@ use crate::observable::Observable;
 
 const CURATED: &str = include_str!("data/curated.txt");
 const FROM_WARNING_LISTS: &[u8] = include_bytes!("data/misp-warninglists.txt.gz");
-pub(super) const SHARED: &str = include_str!("data/shared.txt");
-pub(super) const NATIONAL_SITES: &str = include_str!("data/national.txt");
-pub(super) const WIKIDATA_BANKS: &str = include_str!("data/wikidata-banks.txt");
+const SHARED: &str = include_str!("data/shared.txt");
+const NATIONAL_SITES: &str = include_str!("data/national.txt");
+const WIKIDATA_BANKS: &str = include_str!("data/wikidata-banks.txt");
 
 /// The member states of the EU, by their top-level domains.
 pub(super) const MEMBER_STATES: [&str; 27] = [
@@ -64,7 +64,7 @@ fn index(files: &[&str]) -> GuardIndex {
     index.finish()
 }
 
-pub(super) fn section(line: &str) -> Option<(BenignCategory, GuardScope)> {
+fn section(line: &str) -> Option<(BenignCategory, GuardScope)> {
     Some(match line {
         "[special-purpose]" => (BenignCategory::SpecialPurpose, GuardScope::TreeAndUrls),
         "[root-servers]" => (BenignCategory::RootServer, GuardScope::Tree),
@@ -85,4 +85,21 @@ pub(super) fn section(line: &str) -> Option<(BenignCategory, GuardScope)> {
 
 pub(super) fn network(text: &str) -> Option<IpNet> {
     if text.contains('/') { text.parse().ok() } else { text.parse::<IpAddr>().ok().map(IpNet::from) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_member_state_has_sites_of_each_kind_and_every_section_is_known() {
+        for country in MEMBER_STATES {
+            for kind in ["government", "e-ID", "bank", "CERT"] {
+                assert!(NATIONAL_SITES.contains(&format!("[{country} {kind}]\n")), "{country} {kind}");
+            }
+        }
+        for line in [NATIONAL_SITES, WIKIDATA_BANKS, SHARED].into_iter().flat_map(str::lines) {
+            assert_eq!(section(line).is_some(), line.starts_with('['), "{line}");
+        }
+    }
 }

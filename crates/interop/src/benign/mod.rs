@@ -8,8 +8,6 @@ mod declared;
 mod index;
 mod lists;
 mod reason;
-#[cfg(test)]
-mod tests;
 
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};

@@ -7,8 +7,6 @@
 mod for_server;
 mod misp;
 mod stix;
-#[cfg(test)]
-mod tests;
 mod texts;
 
 pub use for_server::{is_converted_copy, is_converted_element};

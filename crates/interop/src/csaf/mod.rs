@@ -5,8 +5,6 @@ mod format;
 mod labels;
 mod repair;
 mod schema;
-#[cfg(test)]
-mod tests;
 mod units;
 mod validate;
 

@@ -11,10 +11,6 @@ pub(crate) mod html;
 pub(crate) mod mail;
 mod office;
 mod pdf;
-#[cfg(test)]
-pub(crate) mod samples;
-#[cfg(test)]
-mod tests;
 mod text;
 mod xml;
 

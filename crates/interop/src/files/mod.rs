@@ -14,8 +14,6 @@ mod part;
 mod saved;
 mod set;
 mod sigma;
-#[cfg(test)]
-mod tests;
 mod units;
 mod yaml;
 mod yara;

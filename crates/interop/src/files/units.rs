@@ -153,3 +153,23 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usi
 pub fn file_of(kind: FileKind, units: &Units) -> Option<Vec<u8>> {
     Some(rebuild(kind, units).ok()?.0.file()?.into_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::marking::Marking;
+
+    use super::*;
+
+    #[test]
+    fn another_hub_cannot_send_endless_references() {
+        let place = [PathStep::Key("parts".into()), PathStep::Uuid([1; 16])];
+        let units = Units::from_iter([Unit {
+            kind: UnitKind::Object,
+            type_name: "yara".to_owned(),
+            uuid: Some(ObjectUuid([1; 16])),
+            marking: Marking::new(Tlp::Green),
+            attributes: vec![field(&place, "needs", &"a ".repeat(5_000_000))],
+        }]);
+        assert_eq!(rebuild(FileKind::Yara, &units).err(), Some(RebuildError::Overfull));
+    }
+}

@@ -125,3 +125,16 @@ impl HostRole {
         event.text_at(TYPE).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_harmonised_field_is_known() {
+        let Some(file) = cresset_test_support::data("corpus/intelmq/etc/harmonization.conf") else { return };
+        let harmonization: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+        let keys = harmonization["event"].as_object().unwrap().keys();
+        assert_eq!(Vec::from_iter(keys.filter(|key| FieldType::of(key).is_none())), ["extra"]);
+    }
+}

@@ -8,8 +8,6 @@ mod harmonization;
 mod labels;
 mod line;
 mod schema;
-#[cfg(test)]
-mod tests;
 mod units;
 mod victims;
 

@@ -441,3 +441,14 @@ struct ListAttributeJson {
     #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
     tags: Vec<Tag>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_without_values_is_a_valid_event() {
+        let (event, _) = ListEventBuilder::default().finish("empty");
+        assert_eq!(crate::misp::intake::check(&event), Ok(1));
+    }
+}

@@ -28,8 +28,6 @@ mod row_category;
 mod rows;
 mod section;
 mod table;
-#[cfg(test)]
-mod tests;
 mod workbook;
 
 use cresset_protocol::object::marking::Tlp;

@@ -5,8 +5,6 @@
 
 mod format;
 mod message;
-#[cfg(test)]
-mod tests;
 
 pub use format::{MATCH_MEDIA_TYPE, MatchFormat};
 pub use message::{

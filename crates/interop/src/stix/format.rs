@@ -195,10 +195,3 @@ fn restrict_container(units: &mut Units, marking: Marking) -> Marking {
     units.change(|unit| unit.marking = strictest(&unit.marking, &common));
     strictest(&marking, &common)
 }
-
-#[cfg(test)]
-mod limit_tests;
-#[cfg(test)]
-mod marking_tests;
-#[cfg(test)]
-pub(crate) mod tests;

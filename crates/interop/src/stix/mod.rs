@@ -41,8 +41,6 @@ pub use crate::stix::event::{
     BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
     convert_event, convert_objects,
 };
-#[cfg(test)]
-pub(crate) use crate::stix::format::tests as fixtures;
 pub use crate::stix::format::{STIX_MEDIA_TYPE, StixFormat};
 pub use crate::stix::intake::normalise_validated;
 use crate::stix::meanings::MarkingDefinitions;

@@ -2,10 +2,27 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod alert;
+mod assets;
+mod attachment;
+mod benign;
+mod convert;
+mod csaf;
+mod dates;
+mod extract;
+mod files;
+mod fingerprint;
+mod intelmq;
 mod labels_page;
+mod list;
 mod markings;
+mod matching;
 mod misp;
 mod never_wider;
+mod registry;
+mod samples;
 mod signs;
 mod stays_home;
+mod stix;
+mod topic;
 mod traps;

@@ -53,7 +53,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
         assert_eq!(written, event.clone().into_document(), "{place}, {room}");
         count = count.max(small.iter().count());
     }
-    crate::check(view).unwrap();
+    MispFormat.check(view).unwrap();
     check_next_versions(view, &event, place);
     count
 }

@@ -1,0 +1,140 @@
+//! Tests that vendors' list formats are read, and that context is not mistaken for indicators.
+
+use super::{check, listed};
+
+const MD5: &str = "0123456789abcdef0123456789abcdef";
+
+/// As [`check`], with `#md5` for a hash.
+#[track_caller]
+fn check_with_hash(cases: &[(&str, &str)]) {
+    let cases: Vec<_> =
+        cases.iter().map(|(list, event)| (list.replace("#md5", MD5), event.replace("#md5", MD5))).collect();
+    check(&cases.iter().map(|(list, event)| (list.as_str(), event.as_str())).collect::<Vec<_>>());
+}
+
+#[test]
+fn prefixes_bullets_and_other_syntaxes_are_read() {
+    check_with_hash(&[
+        (
+            "MD5:#md5\nDomain: a.example\nC2 203.0.113.1\n1. b.example\n",
+            "md5 #md5; domain a.example; ip-dst 203.0.113.1; domain b.example",
+        ),
+        ("x86: #md5\n- File size: 7,077 bytes\n- File name: My invoice.zip\n", "md5 #md5; ~filename My invoice.zip"),
+        (
+            "[Adblock Plus 2.0]\n! title\n||a.example^\n||b.example^$third-party\n@@||c.example^\n",
+            "domain a.example; domain b.example; ~domain c.example (marked as harmless in the source)",
+        ),
+        (
+            "127.0.0.1 localhost.localdomain\n::1 localhost\n0.0.0.0 0.0.0.0\n0.0.0.0 a.example b.example\n:: c.example\n",
+            "domain a.example; domain b.example; domain c.example",
+        ),
+        (
+            "a\\.example\nb [.] example\nhttp://c.example[/]p\n*.d.example\n203.0.113[.10\n203[.]0[.]113[.]2[:]443\n",
+            "domain a.example; domain b.example; url http://c.example/p; hostname *.d.example; ip-dst 203.0.113.10; \
+             ip-dst|port 203.0.113.2|443",
+        ),
+        (
+            "- 203.0.113[.]1 port 443 - a[.]example - HTTPS\n",
+            "ip-dst 203.0.113.1 (port 443 - HTTPS); domain a.example (port 443 - HTTPS)",
+        ),
+        (
+            "- The loader checks its address at echo[.]example, which is a public service.\n- `++a[.]example++`\n",
+            "domain a.example",
+        ),
+    ]);
+}
+
+#[test]
+fn tables_are_read_as_vendors_write_them() {
+    check_with_hash(&[
+        (
+            "# \"first_seen_utc\",\"md5_hash\",\"reporter\",\"file_name\"\n\"2026-12-01 10:00:00\", \"#md5\", \"someone\", \"a.exe\"\n",
+            "md5 #md5 first_seen=2026-12-01T10:00:00Z last_seen=2026-12-01T10:00:00Z; \
+             ~filename a.exe first_seen=2026-12-01T10:00:00Z last_seen=2026-12-01T10:00:00Z",
+        ),
+        (
+            "#domain,ioc\na.example b.example,Possible C2\nc.example,Possible C2\n",
+            "domain a.example; domain b.example; domain c.example",
+        ),
+        (
+            "Indicator,Data,Note\nDescription,https://news.vendor.example/a,Wave\nmd5,#md5,Loader\ndomain,a.example,C2\ndomain,see mail,\n",
+            "~link https://news.vendor.example/a (Wave); md5 #md5 (Loader); domain a.example (C2)",
+        ),
+        (
+            "# Wave\n\n| MD5 | Filename | Detection |\n|---|---|---|\n| `#md5` | a.one | Win32/Agent.A |\n\n## Network\n\n\
+             | Domain | Note |\n|:--|:--|\n| a[.]example<br>b[.]example | C2 |\n",
+            "md5 #md5; ~filename a.one; domain a.example (C2); domain b.example (C2)",
+        ),
+        (
+            "= Wave\n|===\n|IP |Description\n|`203.0.113[.]1`\n|C2 of the loader\n|===\n",
+            "ip-dst 203.0.113.1 (C2 of the loader)",
+        ),
+        ("203.0.113.1,ipaddress,Scanner\na.zip,hostname,C2\n", "ip-dst 203.0.113.1; domain a.zip"),
+        (
+            "IOC,Valid From,Valid Until\na.example,2020-01-01T01:00:00+01:00,31.01.2020\nb.example,01/02/2020,\nc.example,43831,\n",
+            "domain a.example first_seen=2020-01-01T00:00:00Z last_seen=2020-01-31T23:59:59Z valid_until=2020-01-31T23:59:59Z; \
+             domain b.example; \
+             domain c.example first_seen=2020-01-01T00:00:00Z last_seen=2020-01-01T00:00:00Z",
+        ),
+    ]);
+}
+
+#[test]
+fn context_is_not_an_indicator() {
+    check_with_hash(&[
+        (
+            "Wave 12\nhttps://vendor.example/wave-12/\na.example\n",
+            "~link https://vendor.example/wave-12/; domain a.example",
+        ),
+        ("a.example\nReferences:\n- https://vendor.example/12\n", "domain a.example; ~link https://vendor.example/12"),
+        ("https://a.example/news/\nhttps://b.example/\n", "url https://a.example/news/; url https://b.example/"),
+        (
+            "indicator,verdict\na.example,malicious\nb.example,benign\n",
+            "domain a.example; ~domain b.example (marked as harmless in the source)",
+        ),
+        (
+            "a.example (legitimate site)\nb.example fake of a legitimate site\n",
+            "~domain a.example (legitimate site); domain b.example (fake of a legitimate site)",
+        ),
+        ("Benign decoy\nMD5\n#md5\nC2\na.example\n", "~md5 #md5 (marked as harmless in the source); domain a.example"),
+        ("a.example (serves clean.bat)\n", "domain a.example (serves clean.bat)"),
+        ("#md5  notes.one\n", "md5 #md5 (notes.one)"),
+        ("a.example\nTrojan.Agent.BR\npayload.ocx\n", "domain a.example; ~text Trojan.Agent.BR; ~filename payload.ocx"),
+        (
+            "type,value\nimphash,#md5\nJA3S,#md5\nCertificate MD5,#md5\nmutex,Global.a.Lock\nDetection name,Trojan.Examplebot\n",
+            "imphash #md5; ja3-fingerprint-md5 #md5; x509-fingerprint-md5 #md5; mutex Global.a.Lock; ~text Trojan.Examplebot",
+        ),
+        ("JA3 fingerprints:\n#md5\n", "ja3-fingerprint-md5 #md5"),
+    ]);
+}
+
+#[test]
+fn what_is_ambiguous_is_listed_and_not_for_detection() {
+    let (_, attributes, notes) = listed(b"login.zip\nbanco.com.py\nlogin2[.]zip\nDomains:\nevil.sh\n");
+    assert_eq!(attributes, ["~filename login.zip", "domain banco.com.py", "domain login2.zip", "domain evil.sh"]);
+    assert!(
+        notes.len() == 1 && notes[0].starts_with("line 1 was read as a file name, but could be a domain"),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn ranges_stay_ranges() {
+    check(&[
+        (
+            "203.0.113.220-203.0.113.223\n203.0.113.224 - 203.0.113.228\n",
+            "ip-dst 203.0.113.220/30; ip-dst 203.0.113.224/30; ip-dst 203.0.113.228",
+        ),
+        (
+            "203.0.113.232/255.255.255.252\n203.0.113.240 255.255.255.248\n203.0.113.8-15\n",
+            "ip-dst 203.0.113.232/30; ip-dst 203.0.113.240/29; ip-dst 203.0.113.8/29",
+        ),
+        (
+            "203.0.113.0\t203.0.113.255\t24\n198.51.100.0\t198.51.100.255\t24\n",
+            "ip-dst 203.0.113.0/24; ip-dst 198.51.100.0/24",
+        ),
+        ("start_ip,end_ip\n2001:db8::,2001:db8::ff\n", "ip-dst 2001:db8::/120"),
+        // `010` is 8 to some programs.
+        ("203.000.113.228\n203.0.113.010\n", "ip-dst 203.0.113.228"),
+    ]);
+}
