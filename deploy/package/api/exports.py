@@ -46,11 +46,13 @@ class Item:
 def renamed_type(alias: Any) -> int | None:
     """The target of `type Old<T> = New<T>`, or None if the alias does more than rename."""
     target = alias["type"].get("resolved_path")
-    if not target:
+    parameters = alias["generics"]["params"]
+    has_default = any(kind.get("default") for parameter in parameters for kind in parameter["kind"].values())
+    if not target or has_default:
         return None
 
     arguments = target["args"]["angle_bracketed"]["args"] if target["args"] else []
-    names = [parameter["name"] for parameter in alias["generics"]["params"]]
+    names = [parameter["name"] for parameter in parameters]
     unchanged = [{"lifetime": name} if name.startswith("'") else {"type": {"generic": name}} for name in names]
     return int(target["id"]) if arguments == unchanged else None
 

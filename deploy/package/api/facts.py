@@ -8,6 +8,7 @@ from exports import Item, Libraries
 
 # Stable Rust cannot name these.
 UNSTABLE_TRAITS = ("Freeze", "UnsafeUnpin", "TrivialClone")
+UNORDERED_LISTS = {"bounds", "impl_trait", "traits", "where_predicates"}
 
 Facts = Iterator[tuple[str, Any]]
 
@@ -26,8 +27,11 @@ def function_facts(path: str, function: Any) -> Facts:
     if header.pop("is_const"):
         yield f"constness of {path}", None
 
+    # rustdoc repeats each `impl Trait` argument as a parameter, with its source text as the name.
+    parameters = [parameter for parameter in function["generics"]["params"] if not parameter["name"].startswith("impl ")]
+    generics = function["generics"] | {"params": parameters}
     inputs = [(name == "self", parameter) for name, parameter in function["sig"]["inputs"]]
-    yield f"function {path}", [header, function["generics"], inputs, function["sig"]["output"]]
+    yield f"function {path}", [header, generics, inputs, function["sig"]["output"]]
 
 
 def field_facts(path: str, item: Item) -> Facts:
@@ -149,7 +153,10 @@ class Interface:
         if "id" in value:
             return [self.name(Item(item.crate, value["id"]), value["path"]), self.normalise(value["args"], item)]
 
-        return {key: self.normalise(element, item) for key, element in value.items()}
+        normalised = {key: self.normalise(element, item) for key, element in value.items()}
+        for key in UNORDERED_LISTS & normalised.keys():
+            normalised[key].sort(key=json.dumps)
+        return normalised
 
     def facts(self) -> Iterator[tuple[str, str]]:
         for path, item in self.exports:
