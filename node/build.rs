@@ -6,6 +6,12 @@ fn main() {
         println!("cargo::error=Cresset needs Linux; build it in a virtual machine or container with Debian 12");
         return;
     }
+
+    // Tests start the program thousands of times, and relocating it takes over a quarter of each start. Shipped programs keep ASLR.
+    if std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+
     println!("cargo::rerun-if-changed=src/allocator.c");
     // An object file, because the linker would skip an archive: jemalloc has a weak definition of the same symbol.
     for object in cc::Build::new().file("src/allocator.c").compile_intermediates() {

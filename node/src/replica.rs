@@ -12,6 +12,7 @@ use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_provenance::postgres::{Postgres, PostgresError, ReadFrom, Replica};
+use cresset_tasks::JoinSetExt;
 use cresset_token::KeyStore;
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -98,11 +99,11 @@ impl ReplicaView {
     /// Keeps the view current. Returns when roster or keys have changed, so that it has to be opened again.
     pub(crate) async fn follow(self: &Arc<Self>) {
         let mut tasks = tokio::task::JoinSet::new();
-        tasks.spawn(self.features.context.access.clone().evict_removed());
+        tasks.spawn_boxed(self.features.context.access.clone().evict_removed());
         while !self.is_outdated.load(Ordering::SeqCst) {
             let _ = tokio::time::timeout(REFRESH_PERIOD, self.pending.changed.notified()).await;
             let view = self.clone();
-            let _ = tokio::task::spawn_blocking(move || view.refresh()).await;
+            let _ = cresset_tasks::spawn_blocking(move || view.refresh()).await;
         }
     }
 

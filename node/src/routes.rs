@@ -40,7 +40,7 @@ async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body:
         ServiceError::usage("the console is off")
             .hint("set `listen = \"127.0.0.1:8444\"` in [console], and reload or restart the hub")
     })?;
-    let link = tokio::task::block_in_place(|| console.link(&request))?;
+    let link = cresset_tasks::block_in_place(|| console.link(&request))?;
     tracing::info!(user, account = link.account, "made a sign-in link for the console");
     Ok(Json(link))
 }

@@ -17,9 +17,10 @@ locked() {
     awk -v RS= '/name = "(kryoptic-lib|ossl|openssl-src|openssl-sys|rusqlite|libsqlite3-sys)"\n/' "$root/Cargo.lock"
 }
 
-profile=dev folder=debug
+# The second package lets the quick build reuse the dependencies of the programs.
+profile=dev folder=debug packages=(-p cresset-softtoken -p cresset-features)
 if [[ ${1:-} == --release ]]; then
-    profile=release folder=release
+    profile=release folder=release packages=(-p cresset-softtoken)
 elif openssl=$("$root/.ci/prebuilt" path openssl); then
     export OPENSSL_NO_VENDOR=1 OPENSSL_LIB_DIR=$openssl OPENSSL_INCLUDE_DIR=$openssl/../include
 fi
@@ -28,7 +29,8 @@ key=$({ locked; echo "${openssl:-}"; cat "$here/Cargo.toml" "$here/src/lib.rs"; 
 module=$target/softtoken/$folder-$key/libcresset_softtoken.so
 
 if [[ ! -f $module && ${1:-} != --path ]]; then
-    CARGO_TARGET_DIR=$target cargo build --manifest-path "$root/Cargo.toml" --locked --profile $profile -p cresset-softtoken >&2
+    CARGO_TARGET_DIR=$target cargo build --manifest-path "$root/Cargo.toml" --locked --profile $profile "${packages[@]}" \
+        --features cresset-softtoken/module >&2
     mkdir -p "$(dirname "$module")"
     # Copied under another name first: a test that looks while we copy must not load half a file.
     cp "$target/$folder/libcresset_softtoken.so" "$module.$$"

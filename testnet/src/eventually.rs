@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-const POLL_PAUSE: Duration = Duration::from_millis(50);
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(50);
+const POLL_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Polls `condition` until it returns a value. A timeout error includes `what` and the last error.
 pub(crate) fn eventually<T>(
@@ -12,7 +13,8 @@ pub(crate) fn eventually<T>(
     deadline: Duration,
     mut condition: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let end = Instant::now() + deadline;
+    let start = Instant::now();
+    let end = start + deadline;
     let mut last = None;
     loop {
         match condition() {
@@ -28,6 +30,8 @@ pub(crate) fn eventually<T>(
                 None => bail!("timed out after {} s waiting for {what}", deadline.as_secs()),
             }
         }
-        std::thread::sleep(POLL_PAUSE);
+
+        // Most conditions start a program. Backing off leaves the processor to the hubs, and lengthens a wait by a twentieth at most.
+        std::thread::sleep((start.elapsed() / 20).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX));
     }
 }

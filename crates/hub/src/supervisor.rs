@@ -4,6 +4,7 @@ use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use cresset_tasks::JoinSetExt;
 use futures::FutureExt;
 use thiserror::Error;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -30,7 +31,7 @@ pub struct TaskEnded(&'static str);
 impl Supervisor {
     /// Runs a task that owns state which cannot be rebuilt. If it returns or panics, [`Self::failure`] reports it.
     pub fn essential(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
             tracing::error!(task = name, panicked, "a background task ended; the hub stops");
             Some(TaskEnded(name))
@@ -48,7 +49,7 @@ impl Supervisor {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn(repeat(name, start, false));
+        self.tasks.spawn_boxed(repeat(name, start, false));
     }
 
     /// Runs a job that returns when it is done. It is started again if it panics.
@@ -56,7 +57,7 @@ impl Supervisor {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn(repeat(name, start, true));
+        self.tasks.spawn_boxed(repeat(name, start, true));
     }
 
     /// Waits until an essential task ends. Cancel-safe.

@@ -49,7 +49,6 @@ pub mod misp;
 mod moment;
 pub mod observable;
 pub mod passage;
-mod public_suffix;
 mod public_tools;
 mod registry;
 pub mod sector;

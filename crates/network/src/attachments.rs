@@ -11,6 +11,7 @@ use bytes::Bytes;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::limits::FRAME_BYTES_MAX;
+use cresset_tasks::JoinSetExt;
 use futures::future::{BoxFuture, ready};
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt, stream};
 use libp2p::Stream;
@@ -106,7 +107,7 @@ impl NetworkHandle {
             let place = of_hub.clone().try_acquire_owned();
             let source = source.clone();
             let limits = self.rate_limits.clone();
-            running.spawn(async move {
+            running.spawn_boxed(async move {
                 let serving = async {
                     let Ok(place) = place else { return refuse(&mut stream, RequestRejection::Busy).await };
                     let last = answer_all(source, &limits, hub, &mut stream).await?;

@@ -46,7 +46,7 @@ async fn requests_are_answered_in_order_and_within_their_limits() {
     assert!(matches!(asker.fetch_attachments(origin).await, Err(RequestError::Unsupported)), "as an older hub");
     let mut serving = Box::pin(async move { handle.serve_attachments(Arc::new(Numbers)).await });
     assert!(serving.as_mut().now_or_never().is_none());
-    let serving = tokio::spawn(serving);
+    let serving = cresset_tasks::spawn(serving);
 
     let mut first = asker.fetch_attachments(origin).await.unwrap();
     for request in [AttachmentRequest { object: OBJECT, chunks: None }, chunks(0, 4), chunks(4, 1)] {

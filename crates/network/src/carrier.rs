@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::HubId;
+use cresset_tasks::JoinSetExt;
 use futures::io::{ReadHalf, WriteHalf};
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
@@ -129,7 +130,7 @@ impl Carrier {
             while running.try_join_next().is_some() {}
             let Some(from) = admit(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
             let carrier = carrier.clone();
-            running.spawn(async move {
+            running.spawn_boxed(async move {
                 if let Err(error) = carrier.serve(from, stream).await {
                     tracing::debug!(%from, %error, "a circuit ended");
                 }

@@ -32,7 +32,7 @@ mod slow {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         consortium.set_endpoint(1, listener.local_addr().unwrap());
         let (cut, cuts) = watch::channel(());
-        let proxy = tokio::spawn(proxy(listener, addresses[1], cuts));
+        let proxy = cresset_tasks::spawn(proxy(listener, addresses[1], cuts));
         // Hub 0 only dials: hub 2 directly, hub 1 through the proxy.
         let listen = |hub: usize| if hub == 0 { vec![] } else { vec![addresses[hub]] };
         let mut nodes: Vec<_> =

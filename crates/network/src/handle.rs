@@ -274,7 +274,7 @@ impl NetworkHandle {
             if part.bytes.len() as u64 != ENVELOPE_RANGE_BYTES_MAX.min(part.total.saturating_sub(offset)) {
                 return Err(RequestError::UnexpectedAnswer);
             }
-            tokio::task::block_in_place(|| out.write_all(&part.bytes)).map_err(RequestError::NotKept)?;
+            cresset_tasks::block_in_place(|| out.write_all(&part.bytes)).map_err(RequestError::NotKept)?;
             offset += part.bytes.len() as u64;
             if offset >= part.total {
                 return Ok(());

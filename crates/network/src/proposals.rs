@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::proposals::{MESSAGE_BYTES_MAX, ProposalMessage};
+use cresset_tasks::JoinSetExt;
 use futures::{AsyncWriteExt, StreamExt};
 use libp2p::Stream;
 use tokio::sync::Semaphore;
@@ -64,7 +65,7 @@ impl NetworkHandle {
             let of_hub = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
             let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
             let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve(handler.clone(), stream));
-            running.spawn(async move {
+            running.spawn_boxed(async move {
                 if let Ok(Err(error)) = serving.await {
                     tracing::debug!(%hub, %error, "an exchange of proposals ended early");
                 }
@@ -76,7 +77,7 @@ impl NetworkHandle {
 
 async fn serve(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
     let request = read(&mut stream).await?;
-    let response = tokio::task::spawn_blocking(move || handler.respond(request)).await;
+    let response = cresset_tasks::spawn_blocking(move || handler.respond(request)).await;
     match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(response) => {
             write(&mut stream, &response).await?;

@@ -89,7 +89,7 @@ impl RequestServer {
     {
         let place = self.places.clone().acquire_owned().await.map_err(|_| RequestRejection::Failed)?;
         let serve = self.serve.clone();
-        let done = tokio::task::spawn_blocking(move || {
+        let done = cresset_tasks::spawn_blocking(move || {
             let _place = place;
             call(&*serve)
         });

@@ -9,6 +9,7 @@ use cresset_protocol::limits::{
     DELIVERY_BYTES_MAX, ENTRIES_REQUEST_LEAVES_MAX, ENVELOPE_RANGE_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX,
     HEADER_BYTES_MAX, NOTE_BYTES_MAX, PROOF_HASHES_MAX, STREAMS_PER_PEER_MAX, TREE_SIZE_MAX,
 };
+use cresset_tasks::JoinSetExt;
 use futures::io::BufWriter;
 use futures::{AsyncWrite, StreamExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
@@ -94,7 +95,7 @@ impl StreamServer {
         let clock = self.clock.clone();
         let server = self.server.clone();
         let kind = self.kind;
-        running.spawn(async move {
+        running.spawn_boxed(async move {
             // Freed however the task ends, also by a panic.
             let _slot = slot;
             let serving = async {

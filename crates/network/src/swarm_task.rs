@@ -10,6 +10,7 @@ use cresset_protocol::limits::{
     CONNECTION_AGE_HOURS_MAX, HANDSHAKES_CONCURRENT_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSIONS_PER_MESSAGE_MAX,
 };
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
+use cresset_tasks::JoinSetExt;
 use futures::{FutureExt, StreamExt};
 use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError};
@@ -139,7 +140,7 @@ impl SwarmTask {
         parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
         let handshaker = Some(built.handshaker);
         let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
-        Ok(Network { handle, events, task: tokio::spawn(task.run(services)) })
+        Ok(Network { handle, events, task: cresset_tasks::spawn(task.run(services)) })
     }
 
     fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
@@ -344,7 +345,7 @@ impl SwarmTask {
             Err(refusal) => return self.send_answer(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
         };
         let server = self.server.clone();
-        self.answers.spawn(async move {
+        self.answers.spawn_boxed(async move {
             let answer = server.call(move |serve| serve.log(&peer, request)).await;
             OutgoingResponse::Log(channel, answer.unwrap_or_else(LogResponse::Refused))
         });
@@ -365,7 +366,7 @@ impl SwarmTask {
             }
         };
         let server = self.server.clone();
-        self.answers.spawn(async move {
+        self.answers.spawn_boxed(async move {
             let answer = server.call(move |serve| serve.roster(&peer, request)).await;
             OutgoingResponse::Roster(channel, answer.unwrap_or_else(RosterResponse::Refused))
         });
@@ -450,19 +451,19 @@ fn start_services(
             clock: parts.clock.clone(),
         };
         if let Ok(incoming) = control.accept(kind.protocol()) {
-            services.spawn(server.run(incoming));
+            services.spawn_boxed(server.run(incoming));
         }
     }
     if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
         let carrier = Carrier::new(me, network.clone(), parts.membership.clone(), routing.carrier_bytes_per_s);
-        services.spawn(carrier.run(incoming));
+        services.spawn_boxed(carrier.run(incoming));
     }
     if routing.use_carriers
         && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
     {
-        services.spawn(carrier::accept(me, network.clone(), parts.membership.clone(), incoming, carried));
+        services.spawn_boxed(carrier::accept(me, network.clone(), parts.membership.clone(), incoming, carried));
     }
-    services.spawn(clocks::compare(network.clone(), parts.clock.clone()));
+    services.spawn_boxed(clocks::compare(network.clone(), parts.clock.clone()));
     services
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::patch::PatchTarget;
+use cresset_tasks::JoinSetExt;
 use futures::{AsyncWriteExt, StreamExt};
 use libp2p::Stream;
 use minicbor::{Decode, Encode};
@@ -68,7 +69,7 @@ impl NetworkHandle {
         let mut stream = self.open(hub, VIEWS_PROTOCOL).await?;
         let response = tokio::time::timeout(request.timeout(), exchange(&mut stream, request)).await;
         let payload = response.map_err(|_| RequestError::TimedOut)??;
-        let is_target = tokio::task::block_in_place(|| request.target.matches(&payload));
+        let is_target = cresset_tasks::block_in_place(|| request.target.matches(&payload));
         if is_target { Ok(payload) } else { Err(RequestError::UnexpectedAnswer) }
     }
 
@@ -90,7 +91,7 @@ impl NetworkHandle {
             });
             let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
             let serving = serve(handler.clone(), responses.clone(), next_turn.clone(), hub, stream);
-            running.spawn(async move {
+            running.spawn_boxed(async move {
                 if let Err(error) = serving.await {
                     tracing::debug!(%hub, %error, "a request for a whole view ended early");
                 }
@@ -129,7 +130,7 @@ async fn serve(
         return refuse(&mut stream, RequestRejection::Busy).await;
     };
     let start = Instant::now();
-    let response = tokio::task::spawn_blocking(move || handler.whole_view(hub, &request)).await;
+    let response = cresset_tasks::spawn_blocking(move || handler.whole_view(hub, &request)).await;
     *next_turn = Instant::now() + start.elapsed() * PAUSE_FACTOR;
     let payload = match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(payload) => payload,

@@ -28,6 +28,7 @@ use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_tasks::JoinSetExt;
 use cresset_token::KeyStore;
 use futures::FutureExt;
 use tokio::net::{TcpListener, UnixListener};
@@ -170,7 +171,7 @@ async fn as_writer(
         };
         let end = live(config, &backend, keys, control, role, signals, reopen_pause).await;
         let Some(lease) = backend.lease() else { return end };
-        tokio::task::block_in_place(|| {
+        cresset_tasks::block_in_place(|| {
             let has_failed = matches!(end, Err(_) | Ok(StopReason::Failed(_)));
             let lost = if has_failed { lease.wait_lost(LEASE_VERDICT_WAIT) } else { None };
             lease.release();
@@ -196,7 +197,7 @@ async fn monitored(
     let stop = CancellationToken::new();
     let pages =
         axum::serve(listener, monitoring::router(watched)).with_graceful_shutdown(stop.clone().cancelled_owned());
-    let pages = tokio::spawn(pages.into_future());
+    let pages = cresset_tasks::spawn(pages.into_future());
     let end = work(&role).await;
     stop.cancel();
     // The address is free at once; only a stalled client makes this wait.
@@ -234,25 +235,25 @@ async fn live(
     let control_api =
         crate::routes::router(&node, &features, console.clone()).into_make_service_with_connect_info::<Caller>();
     let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
-    servers.spawn(control_api.into_future());
+    servers.spawn_boxed(control_api.into_future());
     let https_handle = axum_server::Handle::new();
     if let Some((listener, tokens)) = https {
-        servers.spawn(listener.serve(features.router(tokens), https_handle.clone()));
+        servers.spawn_boxed(listener.serve(features.router(tokens), https_handle.clone()));
     }
     let evicting = features.context.access.clone().evict_removed();
-    servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
-    servers.spawn(stop.clone().run_until_cancelled_owned(extracting).map(|_| Ok(())));
+    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
+    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(extracting).map(|_| Ok(())));
     let discarding =
         features.context.submissions.clone().discard_erased(features.context.access.follower("submissions"));
-    servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
+    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
     let warning = service_log::run(node.control.status.clone());
-    servers.spawn(stop.clone().run_until_cancelled_owned(warning).map(|_| Ok(())));
+    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(warning).map(|_| Ok(())));
     if let Some(console) = console {
-        servers.spawn(console.run(stop.clone()).map(Ok));
+        servers.spawn_boxed(console.run(stop.clone()).map(Ok));
     }
     for feature in &features.all {
         node.control.status.targets.register(feature);
-        servers.spawn(feature.clone().run(stop.clone()).map(Ok));
+        servers.spawn_boxed(feature.clone().run(stop.clone()).map(Ok));
     }
     if let Some(authority) = authority {
         let log = node.services.log.clone();
@@ -260,13 +261,13 @@ async fn live(
         let timestamper: Arc<dyn HubFeature> =
             Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status));
         node.control.status.targets.register(&timestamper);
-        servers.spawn(timestamper.run(stop.clone()).map(Ok));
+        servers.spawn_boxed(timestamper.run(stop.clone()).map(Ok));
     }
     let domain = domain(&features);
     // The features would keep the database open.
     drop(features);
     let naming = follow_names(node.services.log.membership.changes());
-    servers.spawn(stop.clone().run_until_cancelled_owned(naming).map(|_| Ok(())));
+    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(naming).map(|_| Ok(())));
     notify("READY=1");
     let end = tokio::select! {
         next = signals.next(config, &domain) => StopReason::after_signal(next),
@@ -316,7 +317,7 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
     let subjects = node.services.subjects.with_gateways(features.data.clone());
     debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
     // Not fatal, because a hub must start even on a full disk.
-    if let Err(error) = tokio::task::block_in_place(|| subjects.erase_restored_items()) {
+    if let Err(error) = cresset_tasks::block_in_place(|| subjects.erase_restored_items()) {
         tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");
     }
     let folder = folder.with_store(node.services.store.clone());

@@ -29,7 +29,7 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
         .unwrap();
 
     let request = WithdrawRequest { object: EVENT.into(), class: "error".into(), reason: "wrong".into(), now: false };
-    let answer = tokio::task::block_in_place(|| control.recalls.withdraw(OPERATOR, request)).unwrap();
+    let answer = cresset_tasks::block_in_place(|| control.recalls.withdraw(OPERATOR, request)).unwrap();
     assert_eq!(
         json!(answer.undelivered),
         json!([{ "country": "EE", "domain": "ee.hub.example", "reason": "blocked" }])

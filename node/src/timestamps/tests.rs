@@ -30,7 +30,7 @@ async fn serve(openssl: OpensslAuthority, behaviour: Arc<Mutex<Behaviour>>) -> S
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/tsr", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, Router::new().route("/tsr", post(answer))).into_future());
+    cresset_tasks::spawn(axum::serve(listener, Router::new().route("/tsr", post(answer))).into_future());
     url
 }
 
@@ -68,7 +68,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let timestamper =
         Arc::new(Timestamper::new(authority(), log.clone(), log.store().clone(), control.status.timestamps.clone()));
     let stop = CancellationToken::new();
-    let task = tokio::spawn(timestamper.clone().run(stop.clone()));
+    let task = cresset_tasks::spawn(timestamper.clone().run(stop.clone()));
     until("the target's error", || {
         timestamper.targets()[0].error.as_ref().is_some_and(|it| it.message.contains("503"))
     })

@@ -126,7 +126,7 @@ impl Server {
             let _worker = worker;
             task(&service)
         };
-        match tokio::task::spawn_blocking(run).await.unwrap_or(Err(PkiError::Busy)) {
+        match cresset_tasks::spawn_blocking(run).await.unwrap_or(Err(PkiError::Busy)) {
             Ok(body) => ([(header::CONTENT_TYPE, content_type)], body).into_response(),
             Err(error) => refuse(&error, client),
         }

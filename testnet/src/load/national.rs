@@ -87,6 +87,7 @@ pub(super) fn measure(
         let _: PublishOutput =
             ControlConnection::connect(network.hub(writer).site).await?.post("/v1/publish", feed).await?;
         let all = amount.pulled + WAYS_IN.iter().map(|way| way.events).sum::<usize>() + 2;
+        #[allow(clippy::disallowed_methods, reason = "the only call in this program")]
         tokio::task::block_in_place(|| {
             eventually("every event", ARRIVAL_DEADLINE, || {
                 Ok((network.hub(reader).status()?.objects >= (before + all) as u64).then_some(()))

@@ -26,8 +26,9 @@ pub fn skip(requirement: &str, what: &str) {
         "{what} is missing, and CRESSET_REQUIRE demands it"
     );
     let line = format!("{} needs {what}\n", std::thread::current().name().unwrap_or("a test"));
-    print!("SKIPPED: {line}");
-    // Test runners hide the output of tests that pass.
+
+    // Test runners hide what a passing test prints, but `cargo test` does not capture a direct write.
+    let _ = std::io::stderr().write_all(format!("SKIPPED: {line}").as_bytes());
     if let Some(list) = std::env::var_os("CRESSET_SKIPS") {
         let appended = File::options().append(true).open(list).and_then(|mut list| list.write_all(line.as_bytes()));
         appended.expect("the list of skips is writable");

@@ -133,7 +133,7 @@ impl Console {
     async fn sweep_sessions(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            if let Err(error) = tokio::task::block_in_place(|| self.site.sessions.sweep()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.site.sessions.sweep()) {
                 tracing::debug!(%error, "cannot delete expired sessions; they remain invalid");
             }
         }

@@ -88,7 +88,7 @@ impl AlertService {
     {
         let alerts = self.clone();
         let stopped = |_| E::from(ServiceError::internal("handling an alert stopped unexpectedly"));
-        tokio::task::spawn_blocking(move || work(&alerts)).await.map_err(stopped)?
+        cresset_tasks::spawn_blocking(move || work(&alerts)).await.map_err(stopped)?
     }
 
     pub(crate) fn now(&self) -> u64 {

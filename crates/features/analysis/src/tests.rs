@@ -216,7 +216,7 @@ async fn red_is_logged_and_never_exported_and_what_is_withdrawn_is_gone() {
     let uuid = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
     let order =
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     assert!(numbers(&page(&hub, &cleared, &json!({ "text": "open" })).await).is_empty());
     assert!(hub.files_containing("heron").is_empty());
 }

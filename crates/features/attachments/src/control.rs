@@ -21,8 +21,8 @@ use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
 
 use crate::https::{AttachmentDownload, AttachmentSummary};
 use crate::service::AttachmentService;

@@ -56,7 +56,7 @@ impl OpenedAttachment {
         let numbers = if start < end { start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES) } else { 0..0 };
         let read = move |number: u64| {
             let content = content.clone();
-            let reading = tokio::task::spawn_blocking(move || {
+            let reading = cresset_tasks::spawn_blocking(move || {
                 let chunk = content.chunk(number as u32)?;
                 let first = number * CHUNK_BYTES;
                 Ok(chunk.slice(start.saturating_sub(first) as usize..(end - first).min(chunk.len() as u64) as usize))

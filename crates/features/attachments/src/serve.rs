@@ -11,10 +11,10 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::suite::Suite;
+use cresset_tasks::spawn_blocking;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::context::AttachmentContext;

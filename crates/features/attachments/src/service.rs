@@ -11,6 +11,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::startup::HubServices;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::JoinSetExt;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
@@ -206,11 +207,11 @@ impl HubFeature for AttachmentService {
             let network = self.context.network.clone();
             let server = Arc::new(AttachmentServer::new(self.context.clone()));
             let mut tasks = JoinSet::new();
-            tasks.spawn(async move { network.serve_attachments(server).await });
-            tasks.spawn(self.fetches.clone().run());
-            tasks.spawn(self.upkeep.clone().follow_removals());
-            tasks.spawn(self.upkeep.clone().follow_arrivals());
-            tasks.spawn(self.upkeep.clone().run_periodic_maintenance());
+            tasks.spawn_boxed(async move { network.serve_attachments(server).await });
+            tasks.spawn_boxed(self.fetches.clone().run());
+            tasks.spawn_boxed(self.upkeep.clone().follow_removals());
+            tasks.spawn_boxed(self.upkeep.clone().follow_arrivals());
+            tasks.spawn_boxed(self.upkeep.clone().run_periodic_maintenance());
             // If a task panics, exit and so stop the node: erasure must not stop unnoticed.
             while !matches!(stop.run_until_cancelled(tasks.join_next()).await, None | Some(None | Some(Err(_)))) {}
             self.uploads.stop.cancel();

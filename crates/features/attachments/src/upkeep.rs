@@ -13,7 +13,7 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::ObjectRecord;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use crate::context::{AttachmentContext, StoredManifest};
 use crate::directory::FileStage;

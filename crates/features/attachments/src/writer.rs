@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
+use cresset_tasks::{BlockingTask, block_in_place, spawn_blocking};
 
 use crate::directory::{AttachmentDirectory, FileEntry};
 use crate::file::ContentFile;
@@ -35,7 +35,7 @@ pub(crate) struct ChunkWriter {
     written: u32,
     synced: u32,
     has_gap: bool,
-    syncing: Option<JoinHandle<io::Result<()>>>,
+    syncing: Option<BlockingTask<io::Result<()>>>,
 }
 
 impl ChunkWriter {
@@ -59,7 +59,7 @@ impl ChunkWriter {
         if self.jobs.len() >= JOBS_MAX {
             self.settle_oldest().await?;
         }
-        let is_idle = self.syncing.as_ref().is_none_or(JoinHandle::is_finished);
+        let is_idle = self.syncing.as_ref().is_none_or(BlockingTask::is_finished);
         if self.written >= self.synced + if is_idle { CHUNKS_PER_SYNC_MIN } else { CHUNKS_PER_SYNC_MAX } {
             self.await_sync().await?;
             let directory = self.directory.clone();

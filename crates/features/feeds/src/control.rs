@@ -9,8 +9,8 @@ use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OperatorActionLog, reason_of};
+use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
 
 use crate::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus};
 

@@ -126,7 +126,7 @@ pub(crate) async fn post(
         let _permit = permit;
         intake.take(&caller, body, route_victims)
     };
-    let receipt = tokio::task::spawn_blocking(take).await.map_err(|error| HttpError::internal(&error))??;
+    let receipt = cresset_tasks::spawn_blocking(take).await.map_err(|error| HttpError::internal(&error))??;
     Ok((StatusCode::ACCEPTED, Json(receipt)))
 }
 

@@ -17,7 +17,7 @@ use cresset_protocol::ids::{Country, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use crate::page::OUTPUT;
 use crate::schedule::BatchScheduler;

@@ -266,7 +266,7 @@ async fn a_withdrawn_batch_is_not_continued_or_repeated() {
         reason: "a mistake".into(),
         by: "an operator".into(),
     };
-    tokio::task::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
     hub.post("", scanner(3)).await;
     hub.release().await;
     for query in ["", "?consumer=a&overlap=true"] {
@@ -288,7 +288,7 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
     let value = "203.0.113.77".to_owned();
     let subjects = hub.test.context.subjects.with_gateways(vec![submissions.clone()]);
     let find = SubjectFindRequest { value: value.clone(), rest: RemainderAction::Withdraw, from: None };
-    let items = tokio::task::block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
+    let items = cresset_tasks::block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
     let erase = SubjectEraseRequest {
         value,
         rest: RemainderAction::Withdraw,
@@ -296,7 +296,7 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
         objects: Vec::new(),
         items,
     };
-    assert!(tokio::task::block_in_place(|| subjects.erase(&erase, 1_001)).unwrap().items[0].keeps_rest);
+    assert!(cresset_tasks::block_in_place(|| subjects.erase(&erase, 1_001)).unwrap().items[0].keeps_rest);
     let [(number, _)] = submissions.waiting().unwrap().try_into().unwrap();
     let rest = String::from_utf8(submissions.document(number).unwrap()).unwrap();
     assert!(rest.matches("source.port").count() == 199 && !rest.contains("113.77"));
@@ -319,7 +319,7 @@ async fn an_erasure_takes_only_the_subjects_events_out_of_the_spool() {
             found += 1;
             Ok(removes)
         };
-        tokio::task::block_in_place(|| hub.gateway.search(&needle, &mut visit)).unwrap();
+        cresset_tasks::block_in_place(|| hub.gateway.search(&needle, &mut visit)).unwrap();
     }
     assert_eq!(found, 2);
     hub.release().await;
@@ -398,7 +398,7 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
         reason: "a mistake".into(),
         by: "an operator".into(),
     };
-    tokio::task::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
     hub.test.hub.pass(600);
     assert_eq!(hub.get("?consumer=a").await.text(), "");
 }

@@ -12,9 +12,9 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::log::LocalLog;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{LakeConfig, LakeContent};

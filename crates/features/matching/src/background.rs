@@ -13,8 +13,8 @@ use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, Sub
 use cresset_interop::matching::MATCH_MEDIA_TYPE;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use futures::future::BoxFuture;
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::records::{DAY_S, KEPT_S, QuotaUsage, ReceivedQueryRecord, SentQuery, removed};

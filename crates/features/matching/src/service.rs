@@ -107,7 +107,7 @@ impl MatchingService {
     ) -> Result<T, ServiceError> {
         let matching = self.clone();
         let stopped = |_| ServiceError::internal("private matching stopped unexpectedly");
-        tokio::task::spawn_blocking(move || work(&matching)).await.map_err(stopped)?
+        cresset_tasks::spawn_blocking(move || work(&matching)).await.map_err(stopped)?
     }
 
     /// Returns a reader with the access rights of `principal`.

@@ -250,7 +250,7 @@ mod slow {
             reason: "a mistake".into(),
             by: "an operator".into(),
         };
-        tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+        cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
         assert_eq!(all_answers(&hub, &key).await, empty);
     }
 
@@ -265,7 +265,7 @@ mod slow {
         let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
         let by =
             OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-        tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+        cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
         assert_eq!(all_answers(&hub, &key).await, empty);
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_gateway::{HubFeature, NavEntry, TargetStatus, connector};
+use cresset_tasks::block_in_place;
 use futures::future::{BoxFuture, join_all};
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::sender::OutboxSender;

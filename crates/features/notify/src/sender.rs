@@ -6,7 +6,7 @@ use std::time::Duration;
 use cresset_gateway::connector::{self, Connector, StepProgress, StepTrigger};
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::ObjectUuid;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 use tokio::time::Instant;
 
 use crate::channel::{Channel, DEFERRAL_S};

@@ -9,6 +9,7 @@ use cresset_hub::error::ServiceError;
 use cresset_network::{ProposalHandler, RequestError, RequestRejection};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::proposals::ProposalMessage;
+use cresset_tasks::JoinSetExt;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
@@ -42,7 +43,7 @@ pub(crate) async fn run(service: Arc<ProposalService>) {
         followed.retain(|hub, _| connected.contains(hub));
         while tasks.try_join_next().is_some() {}
         for hub in connected {
-            followed.entry(hub).or_insert_with(|| tasks.spawn(follow(service.clone(), hub)));
+            followed.entry(hub).or_insert_with(|| tasks.spawn_boxed(follow(service.clone(), hub)));
         }
         sleep(POLL_PERIOD).await;
     }

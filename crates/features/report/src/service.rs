@@ -167,7 +167,7 @@ impl ReportService {
             }
             Ok(())
         };
-        tokio::task::spawn_blocking(move || reports.draft.update(apply)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn_blocking(move || reports.draft.update(apply)).await.map_err(ServiceError::internal)?
     }
 
     /// Makes a change, and returns the draft as `principal` sees it.
@@ -186,7 +186,7 @@ impl ReportService {
     /// Destroys what the draft says about withdrawn objects. Runs until it is dropped.
     pub(crate) async fn sweep_draft(&self) {
         loop {
-            if let Err(error) = tokio::task::block_in_place(|| self.draft.sweep()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.draft.sweep()) {
                 tracing::warn!(%error, "cannot yet remove withdrawn objects from the report's draft; they are not shown");
             }
             tokio::time::sleep(SWEEP_PAUSE).await;
@@ -228,6 +228,6 @@ impl ReportService {
             let _permit = permit;
             work(&reports, reports.context.access.reader(principal, OUTPUT, waiting).without_red())
         };
-        tokio::task::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }
 }

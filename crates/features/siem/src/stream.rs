@@ -10,7 +10,7 @@ use cresset_hub::detection::IndicatorAssessor;
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use crate::config::SiemConfig;
 use crate::error::SiemError;

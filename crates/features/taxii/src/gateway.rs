@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::GatewayContext;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 use utoipa::openapi::OpenApi;
 
 use crate::api::{self, TaxiiServerState};

@@ -130,7 +130,7 @@ impl AccessService {
         let mut changes = self.catalog.subscribe();
         let mut after = Cursor::START;
         loop {
-            match tokio::task::block_in_place(|| self.evict_page(&mut after)) {
+            match cresset_tasks::block_in_place(|| self.evict_page(&mut after)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
                     let _ = changes.changed().await;

@@ -10,7 +10,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::objects::ObjectRecord;
-use tokio::task::{block_in_place, yield_now};
+use cresset_tasks::block_in_place;
+use tokio::task::yield_now;
 
 use super::Catalog;
 use super::indexing::{PROGRESS_PERIOD, following};

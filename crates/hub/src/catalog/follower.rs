@@ -86,7 +86,7 @@ impl Follower {
     pub(crate) async fn changes(&self, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
         let mut changed = self.catalog.subscribe();
         loop {
-            match tokio::task::block_in_place(|| self.advance(&handle)) {
+            match cresset_tasks::block_in_place(|| self.advance(&handle)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
                     let _ = changed.changed().await;

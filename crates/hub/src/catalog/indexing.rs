@@ -128,7 +128,7 @@ impl Catalog {
                     logged = Instant::now();
                 }
                 for record in self.store.catalog.object_records(&uuid)? {
-                    tokio::task::block_in_place(|| self.index(&record))?;
+                    cresset_tasks::block_in_place(|| self.index(&record))?;
                     // Yield so that shutdown can cancel the task.
                     tokio::task::yield_now().await;
                 }
@@ -137,7 +137,7 @@ impl Catalog {
             }
         }
         if objects > 0 {
-            tokio::task::block_in_place(|| self.store.catalog.finish_indexing());
+            cresset_tasks::block_in_place(|| self.store.catalog.finish_indexing());
             tracing::info!(objects, "indexing finished");
         }
         Ok(())

@@ -62,7 +62,7 @@ async fn until_file_is_lost(keys: &Path, mut files: Vec<PathBuf>) {
 async fn recheck_regularly(store: &Store) {
     tokio::time::sleep(PERIOD).await;
     loop {
-        if let Err(error) = tokio::task::block_in_place(|| store.recheck_unreadable()) {
+        if let Err(error) = cresset_tasks::block_in_place(|| store.recheck_unreadable()) {
             report(Err(error));
         }
         tokio::time::sleep(PERIOD * RECHECK_PERIODS).await;
@@ -78,7 +78,7 @@ async fn check(store: &Arc<Store>) -> Result<UnreadableCounts, StoreError> {
     let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, idle_priority);
     // Use a dedicated thread, because a lowered priority cannot be raised again.
     let in_thread = move || std::thread::Builder::new().name("key-check".into()).spawn(check).ok()?.join().ok();
-    let checked = tokio::task::spawn_blocking(in_thread).await.ok().flatten();
+    let checked = cresset_tasks::spawn_blocking(in_thread).await.ok().flatten();
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 

@@ -92,7 +92,7 @@ impl HistoryService {
         let mut changes = self.publisher.membership.changes();
         loop {
             self.publisher.log.urgency.stand_aside().await;
-            let outcome = tokio::task::block_in_place(|| self.advance());
+            let outcome = cresset_tasks::block_in_place(|| self.advance());
             self.note_obstacle(outcome.as_ref().err().map(|error| error.message.clone()));
             match outcome {
                 Ok(true) => tokio::task::yield_now().await,

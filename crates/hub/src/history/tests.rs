@@ -9,8 +9,8 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::extensions::RosterExtensions;
 use cresset_protocol::membership::roster::{GroupDocument, RosterBody};
+use cresset_tasks::block_in_place;
 use serde_json::json;
-use tokio::task::block_in_place;
 
 use super::HistoryState::{self, Done, NeedsApproval, Waiting};
 use crate::startup::HubServices;

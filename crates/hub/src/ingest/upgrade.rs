@@ -12,7 +12,8 @@ use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotStatement};
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
-use tokio::task::{block_in_place, yield_now};
+use cresset_tasks::block_in_place;
+use tokio::task::yield_now;
 
 use super::IngestService;
 use super::open::is_excluded;

@@ -63,7 +63,7 @@ pub(crate) async fn listed(
         let before = membership.snapshot().roster.version();
         let answer = network.roster(peer, RosterRequest::After(before)).await.ok()?;
         let RosterResponse::Rosters(rosters) = answer else { return None };
-        let accepted = tokio::task::block_in_place(|| membership.accept(&rosters, clock()));
+        let accepted = cresset_tasks::block_in_place(|| membership.accept(&rosters, clock()));
         match accepted {
             // One response holds only a few versions.
             Ok(true) => continue,

@@ -38,7 +38,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         let work = lifecycle.clone();
         let order = order.clone();
-        let left = tokio::task::spawn_blocking(move || leave(&work, &order)).await;
+        let left = cresset_tasks::spawn_blocking(move || leave(&work, &order)).await;
         let trouble = match left {
             Ok(Ok(())) => {
                 lifecycle.log.leaving.note(None);

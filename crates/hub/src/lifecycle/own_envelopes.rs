@@ -99,7 +99,7 @@ async fn pass(
             let body = ReceivedBody::Kept(header.digest(), header.terms().layout().body_bytes());
             let arrival = ArrivalRoute::Stored;
             let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf: entry.leaf, header, body, arrival };
-            match tokio::task::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
+            match cresset_tasks::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
                 Err(error) if error.is_damaged_copy() => {
                     tracing::warn!(%index, %error, "an envelope of this log is damaged here");
                     missing.push(index);
@@ -152,8 +152,9 @@ async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         match fetch_envelope(&lifecycle.sync, peer.hub, header).await {
             Ok(Some(body)) => {
-                return match tokio::task::block_in_place(|| lifecycle.store.envelopes.take_back_envelope(&digest, body))
-                {
+                return match cresset_tasks::block_in_place(|| {
+                    lifecycle.store.envelopes.take_back_envelope(&digest, body)
+                }) {
                     Ok(()) => Ok(true),
                     Err(StoreError::Erased) => Ok(false),
                     Err(error) => Err(error),

@@ -44,7 +44,7 @@ pub fn is_wanted(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         lifecycle.log.state.behind.notified().await;
-        tokio::task::block_in_place(|| lifecycle.log.writer.pause());
+        cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
         if !recover(&lifecycle).await {
             return;
         }
@@ -61,7 +61,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
                 continue;
             }
         }
-        match tokio::task::block_in_place(|| lifecycle.log.writer.resume()) {
+        match cresset_tasks::block_in_place(|| lifecycle.log.writer.resume()) {
             Ok(()) => lifecycle.log.state.set(LogStatus::Writer),
             Err(error) => {
                 tracing::error!(%error, "the log is recovered, but its writer does not start; retrying");
@@ -100,7 +100,7 @@ async fn recover(lifecycle: &Arc<LifecycleService>) -> bool {
 }
 
 async fn attempt(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
-    let aside = tokio::task::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
+    let aside = cresset_tasks::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
     if aside > 0 {
         tracing::info!(leaves = aside, "requeued the unsigned leaves");
     }
@@ -125,7 +125,7 @@ async fn attempt(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
         }
         // Stored before use, so that no shorter log counts as complete later.
         let head = lifecycle.sync.stored_head(&lifecycle.log.id, newest).ok_or(PullError::NobodyAhead)?;
-        tokio::task::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
+        cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
     }
     progress(lifecycle, None);
     let mut fault = PullError::NobodyAhead;
@@ -136,13 +136,13 @@ async fn attempt(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
             Err(error) => fault = error,
         }
     }
-    if tokio::task::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
+    if cresset_tasks::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
         return Err(fault);
     }
     lifecycle.store.cursors.set_cursor(LOST, &[])?;
-    tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))?;
-    let settled = tokio::task::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
-    tokio::task::block_in_place(|| policy::on_log_recovered(&lifecycle.publisher.policy))?;
+    cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log))?;
+    let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
+    cresset_tasks::block_in_place(|| policy::on_log_recovered(&lifecycle.publisher.policy))?;
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = first.0, to = held.0, ?settled, "recovered this hub's log from peers");
     own_envelopes::want(lifecycle, first, held)?;
@@ -205,7 +205,7 @@ async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheck
         let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
         let given = async {
             while let Some(bytes) = packages.next().await? {
-                tokio::task::block_in_place(|| commit(lifecycle, hub, head, &bytes))?;
+                cresset_tasks::block_in_place(|| commit(lifecycle, hub, head, &bytes))?;
                 progress(lifecycle, None);
             }
             Ok::<_, PullError>(())

@@ -28,18 +28,18 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         tick.tick().await;
         if lifecycle.store.trouble() == Some(StorageProblem::Full) {
-            match tokio::task::block_in_place(|| lifecycle.store.try_writing()) {
+            match cresset_tasks::block_in_place(|| lifecycle.store.try_writing()) {
                 Ok(()) => tracing::info!("there is room on the disk again"),
                 Err(error) => tracing::error!(%error, "cannot write to the disk"),
             }
         }
-        match tokio::task::block_in_place(|| lifecycle.store.logs.gaps()) {
+        match cresset_tasks::block_in_place(|| lifecycle.store.logs.gaps()) {
             Ok(gaps) => {
                 for (log, range) in gaps {
                     // The recovered leaves may include a WITHDRAW or ERASE.
                     if filler.fill(log, range, FILL_TIMEOUT).await
                         && log == lifecycle.log.id
-                        && let Err(error) = tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))
+                        && let Err(error) = cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log))
                     {
                         tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
                     }
@@ -61,7 +61,7 @@ pub async fn wait_for_disk_recovery(lifecycle: &LifecycleService, pause: Duratio
     loop {
         tick.tick().await;
         if refused() {
-            match tokio::task::block_in_place(|| lifecycle.store.try_disk()) {
+            match cresset_tasks::block_in_place(|| lifecycle.store.try_disk()) {
                 Ok(()) => return,
                 Err(error) => tracing::error!(error = error.with_causes(), "cannot write to the disk"),
             }
@@ -97,7 +97,7 @@ impl GapFiller<'_> {
     async fn fill_from(&self, hub: HubId, log: LogId, gap: Range<u64>) -> Result<(), RepairError> {
         // A gap covers a whole bundle, whose newest leaves may be intact here and not yet at any peer.
         let read = |index| self.store.logs.entry(&log, LeafIndex(index)).ok()?.check(&self.consortium, &log).ok();
-        let intact: Vec<_> = tokio::task::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
+        let intact: Vec<_> = cresset_tasks::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
         let range = gap.start..gap.end - intact.len() as u64;
         // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
         let request =
@@ -116,7 +116,7 @@ impl GapFiller<'_> {
             }
         }
         entries.extend(intact.into_iter().rev().map(CheckedEntry::into_entry));
-        Ok(tokio::task::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
+        Ok(cresset_tasks::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
     }
 }
 

@@ -26,7 +26,7 @@ const RETRY: Duration = Duration::from_secs(10);
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         let is_open = lifecycle.log.writer.status().gate_open;
-        let waiting = if is_open { tokio::task::block_in_place(|| pass(&lifecycle)) } else { Ok(0) };
+        let waiting = if is_open { cresset_tasks::block_in_place(|| pass(&lifecycle)) } else { Ok(0) };
         let pause = if matches!(waiting, Ok(0)) { GATE_PERIOD } else { RETRY };
         match waiting {
             Ok(0) => {}

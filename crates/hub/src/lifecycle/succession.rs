@@ -43,12 +43,12 @@ pub async fn request(
     let signs = before == LogStatus::Writer && !lifecycle.log.writer.status().halted;
     // Set first, so that nothing resumes the writer.
     lifecycle.log.state.set(LogStatus::Ending);
-    tokio::task::block_in_place(|| lifecycle.log.writer.pause());
+    cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
     let made = make(lifecycle, keys, reason).await;
     if !lifecycle.log.data_dir.awaits_next_generation()? {
         lifecycle.log.state.set(before);
         if signs {
-            tokio::task::block_in_place(|| lifecycle.log.writer.resume())?;
+            cresset_tasks::block_in_place(|| lifecycle.log.writer.resume())?;
         }
     }
     made
@@ -62,7 +62,7 @@ async fn make(
     let (size, root) = last_common(lifecycle).await?;
     let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
     let names = log_keys::names(&origin, 0)?;
-    let new_keys = tokio::task::block_in_place(|| log_keys::make(keys, &names))?;
+    let new_keys = cresset_tasks::block_in_place(|| log_keys::make(keys, &names))?;
     let before = PreviousGeneration { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
     let manifest = Canonical::new(LogManifest {
         consortium: lifecycle.log.consortium,
@@ -73,8 +73,8 @@ async fn make(
         created: lifecycle.log.now(),
     });
     let message = SuccessionRequest::signing_bytes(manifest.bytes());
-    let authentication = tokio::task::block_in_place(|| authentication_name(lifecycle, keys))?;
-    let request = tokio::task::block_in_place(|| -> Result<SuccessionRequest, KeyStoreError> {
+    let authentication = cresset_tasks::block_in_place(|| authentication_name(lifecycle, keys))?;
+    let request = cresset_tasks::block_in_place(|| -> Result<SuccessionRequest, KeyStoreError> {
         Ok(SuccessionRequest {
             manifest: manifest.bytes().to_vec(),
             authentication: keys.sign_ml_dsa_65(&authentication, &message)?,

@@ -38,7 +38,7 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
         let gate_is_open = policy.log.writer.status().gate_open;
         // The log may have been recovered from peers during the start-up check.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
-            let settled = tokio::task::block_in_place(|| settle(&policy));
+            let settled = cresset_tasks::block_in_place(|| settle(&policy));
             let may_ask = roster_is_new || asked.is_none_or(|asked| asked.elapsed() >= ASK_PERIOD);
             if let Err(PolicyError::ConsortiumMissing(bundle)) = settled
                 && may_ask
@@ -46,14 +46,14 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
                 asked = Some(Instant::now());
                 if distribution::fetch(&policy, &network, &bundle).await {
                     // A remaining error is kept and retried.
-                    let _ = tokio::task::block_in_place(|| settle(&policy));
+                    let _ = cresset_tasks::block_in_place(|| settle(&policy));
                 }
             }
         }
         gate_was_open = gate_is_open;
         if read.elapsed() >= HISTORY_PERIOD {
             read = Instant::now();
-            if let Err(error) = tokio::task::block_in_place(|| history::logged(&policy.store, &policy.log.id)) {
+            if let Err(error) = cresset_tasks::block_in_place(|| history::logged(&policy.store, &policy.log.id)) {
                 tracing::error!(%error, "the log cannot be read for changes of the policy");
             }
         }

@@ -46,7 +46,7 @@ async fn no_roster_lifts_a_national_policy() {
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
     let by =
         OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: alone.services.log.now() };
-    let adopted = tokio::task::block_in_place(|| national::adopt(&alone.services.policy, &proposal, &by)).unwrap();
+    let adopted = cresset_tasks::block_in_place(|| national::adopt(&alone.services.policy, &proposal, &by)).unwrap();
     assert!(matches!(adopted, national::PolicyChangeOutcome::Done(_)));
     assert_eq!(reached(hub, 1).await, ["EE"]);
 
@@ -98,7 +98,7 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     let consortium = ee.log.consortium;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: ee.log.now() };
-    tokio::task::block_in_place(|| national::adopt(&ee.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt(&ee.policy, &proposal, &by)).unwrap();
     let adopted = ee.policy.current().bundles().to_vec();
     assert_eq!(adopted.len(), 2);
     let mirrored = async {

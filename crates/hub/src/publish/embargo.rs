@@ -51,7 +51,7 @@ pub(super) fn keep(service: &Publisher, planned: &mut PlannedPublish) {
 pub async fn run(service: Arc<Publisher>) {
     let mut embargoes = EmbargoSchedule::default();
     loop {
-        if let Err(error) = tokio::task::block_in_place(|| embargoes.pass(&service)) {
+        if let Err(error) = cresset_tasks::block_in_place(|| embargoes.pass(&service)) {
             tracing::error!(%error, "objects under embargo cannot be read");
         }
         tokio::time::sleep(PERIOD).await;

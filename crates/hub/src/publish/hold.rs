@@ -169,7 +169,7 @@ pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), Sto
 /// Releases each publish when it is due.
 pub async fn run(service: Arc<Publisher>) {
     loop {
-        let next = tokio::task::block_in_place(|| pass(&service));
+        let next = cresset_tasks::block_in_place(|| pass(&service));
         let pause = match next {
             Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(LOOK_PERIOD),
             Ok(None) => LOOK_PERIOD,

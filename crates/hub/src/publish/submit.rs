@@ -214,7 +214,7 @@ impl Publisher {
         work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let service = self.clone();
-        tokio::task::spawn_blocking(move || work(&service))
+        cresset_tasks::spawn_blocking(move || work(&service))
             .await
             .map_err(|_| ServiceError::internal("the publish task ended unexpectedly"))?
     }

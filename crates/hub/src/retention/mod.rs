@@ -48,7 +48,7 @@ impl RetentionService {
 
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            match tokio::task::block_in_place(|| self.pass()) {
+            match cresset_tasks::block_in_place(|| self.pass()) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => tokio::time::sleep(TICK).await,
                 Err(error) => {

@@ -60,7 +60,7 @@ async fn a_publisher_sets_the_time_by_option_tag_or_class() {
 
     // Neither the hold window nor a second release starts the period again.
     hub.pass(60);
-    tokio::task::block_in_place(|| hold::pass(&hub.services.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::pass(&hub.services.publisher)).unwrap();
     publish(&hub, &event(2, 10, "x"), PublishQuery { to: Some("LU".into()), ..with_class("3d") }).await.unwrap();
     for (number, seconds) in [(1, 500), (2, 3 * DAY), (3, DAY), (4, DAY)] {
         let times: BTreeSet<_> = records(&hub, number).iter().map(|record| record.retain_until).collect();
@@ -113,7 +113,7 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
     let hub = TestHub::start(|_| ()).await;
     publish(&hub, &event(1, 10, "cresset:retention=\"1h\""), PublishQuery::default()).await.unwrap();
     let withdrawals = &hub.services.withdrawals;
-    tokio::task::block_in_place(|| withdrawals.place_hold(uuid(1), "a court order")).unwrap();
+    cresset_tasks::block_in_place(|| withdrawals.place_hold(uuid(1), "a court order")).unwrap();
     hub.pass(3_600);
     let is_postponed = || {
         let due = hub.services.log.store.cursors.cursor_names(DUE).unwrap();
@@ -121,7 +121,7 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
     };
     until(is_postponed).await;
     assert!(hub.services.catalog.current(&uuid(1)).unwrap().live().is_none() && !is_destroyed(&hub, 1));
-    tokio::task::block_in_place(|| withdrawals.release_hold(&uuid(1))).unwrap();
+    cresset_tasks::block_in_place(|| withdrawals.release_hold(&uuid(1))).unwrap();
     hub.pass(RETRY_S);
     until(|| is_destroyed(&hub, 1)).await;
 }

@@ -43,7 +43,7 @@ pub async fn run(service: Arc<SightingService>) {
         let work = service.clone();
         let circles = circles.clone();
         let told = move || tell(&work, &mut circles.lock());
-        match tokio::task::spawn_blocking(told).await {
+        match cresset_tasks::spawn_blocking(told).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot forward sightings; retrying later"),
             Err(_) => tracing::error!("forwarding sightings stopped unexpectedly"),

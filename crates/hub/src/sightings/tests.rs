@@ -65,7 +65,7 @@ fn told(service: &SightingService) -> BTreeSet<(String, usize)> {
         records.filter(is_batch).map(|record| record.object.uuid).collect()
     };
     let before = batches();
-    tokio::task::block_in_place(|| tell(service, &mut RecentAudiences::default())).unwrap();
+    cresset_tasks::block_in_place(|| tell(service, &mut RecentAudiences::default())).unwrap();
     let mut heard = BTreeSet::new();
     for batch in &batches() - &before {
         let published = PublishedVersion::find(&service.publisher, &batch).unwrap();

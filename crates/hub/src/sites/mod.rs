@@ -11,8 +11,8 @@ use cresset_interop::ParsedObject;
 use cresset_interop::benign::SiteChecker;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::HubId;
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
-use tokio::task::block_in_place;
 
 use crate::benign::{declaration, parse_site};
 use crate::catalog::VERSION_STEP;

@@ -454,8 +454,8 @@ async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
     let mut tick = tokio::time::interval(HOUSEKEEPING_PERIOD);
     loop {
         tick.tick().await;
-        tokio::task::block_in_place(|| audiences::expiry::run(&local));
-        let expired = tokio::task::block_in_place(|| {
+        cresset_tasks::block_in_place(|| audiences::expiry::run(&local));
+        let expired = cresset_tasks::block_in_place(|| {
             local.store.envelopes.expire_envelopes(local.now(), relay_bytes, EXPIRED_PER_ROUND)
         });
         match expired {

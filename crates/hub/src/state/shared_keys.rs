@@ -64,7 +64,7 @@ impl StandbyKeySync {
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;
-            if let Err(error) = tokio::task::block_in_place(|| self.store(clock())) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.store(clock())) {
                 tracing::warn!(%error, "cannot copy the wrapped ML-DSA keys to PostgreSQL; a standby may lack them");
             }
         }

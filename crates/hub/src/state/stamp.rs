@@ -47,7 +47,7 @@ impl RestoreDetector {
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;
-            if let Err(error) = tokio::task::block_in_place(|| self.raise(clock())) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.raise(clock())) {
                 tracing::warn!(%error, "cannot write the restore-detection counter; a restore of the database may be missed");
             }
         }

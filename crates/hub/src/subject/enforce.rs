@@ -31,7 +31,7 @@ impl DataSubjectService {
         let mut changed = self.publisher.catalog.subscribe();
         loop {
             let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
-            tokio::task::block_in_place(|| self.apply_ledger());
+            cresset_tasks::block_in_place(|| self.apply_ledger());
             tokio::time::sleep(GATHER_PAUSE).await;
         }
     }
@@ -68,7 +68,7 @@ impl DataSubjectService {
 
     async fn follow_refusals(&self) {
         loop {
-            if let Err(error) = tokio::task::block_in_place(|| self.withdraw_outdated()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_outdated()) {
                 tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");
             }
             let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions.outdated.notified()).await;

@@ -9,8 +9,8 @@ use cresset_interop::convert::to_stix;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_policy::Client;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use super::{
     ErasureReport, RemainderAction, SubjectAllowRequest, SubjectEraseRequest, SubjectFindRequest, SubjectSearchResults,

@@ -23,7 +23,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                     tracing::error!(%error, "cannot record that the log has its first signature");
                 }
                 sign_us.store(flush.sign_us, Ordering::Relaxed);
-                if let Some(announcement) = tokio::task::block_in_place(|| announcement(&sync, flush))
+                if let Some(announcement) = cresset_tasks::block_in_place(|| announcement(&sync, flush))
                     && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
                 {
                     tracing::debug!(%error, "cannot gossip an announcement; peers will catch up when they compare heads");

@@ -62,7 +62,7 @@ struct ContactCardDeliveryState {
 pub async fn run(sync: Arc<Replicator>) {
     let mut changes = sync.membership.changes();
     loop {
-        let outcome = tokio::task::block_in_place(|| {
+        let outcome = cresset_tasks::block_in_place(|| {
             erase_stale_cards(&sync)?;
             send(&sync)
         });

@@ -13,6 +13,7 @@ use cresset_protocol::sync::directory::NoteVerifyError;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
+use cresset_tasks::JoinSetExt;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -50,7 +51,7 @@ pub async fn run(sync: Arc<Replicator>) {
         let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
         let hubs: BTreeSet<HubId> = hubs.collect();
         for hub in hubs.difference(&connected) {
-            if let Err(error) = tokio::task::block_in_place(|| make_due(&sync, hub)) {
+            if let Err(error) = cresset_tasks::block_in_place(|| make_due(&sync, hub)) {
                 tracing::error!(%hub, %error, "the outbox cannot be written");
             }
         }
@@ -61,7 +62,7 @@ pub async fn run(sync: Arc<Replicator>) {
         for hub in hubs {
             let wake = senders.entry(hub).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
-                tasks.spawn(send_due(sync.clone(), hub, wake.clone()));
+                tasks.spawn_boxed(send_due(sync.clone(), hub, wake.clone()));
                 wake
             });
             wake.notify_one();
@@ -82,7 +83,7 @@ pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError>
 async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
     loop {
         wake.notified().await;
-        let due = tokio::task::block_in_place(|| due(&sync, &hub)).unwrap_or_else(|error| {
+        let due = cresset_tasks::block_in_place(|| due(&sync, &hub)).unwrap_or_else(|error| {
             tracing::error!(%error, "the outbox cannot be read");
             Vec::new()
         });
@@ -124,7 +125,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
     if !sync.log.may_deliver() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
         return None;
     }
-    let prepared = tokio::task::block_in_place(|| prepare(sync, &queued));
+    let prepared = cresset_tasks::block_in_place(|| prepare(sync, &queued));
     let outcome = match prepared {
         Ok(Some(delivery)) => sync.network.deliver(to, &delivery).await,
         Ok(None) => {

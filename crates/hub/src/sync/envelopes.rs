@@ -13,8 +13,8 @@ use cresset_protocol::sync::envelope_queue::{
     EnvelopeQueue, EnvelopeRequest, LeafPosition, QueueInput, WantedEnvelope,
 };
 use cresset_provenance::{SpooledBytes, StoreError};
+use cresset_tasks::{BlockingTask, block_in_place};
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::MissedTickBehavior;
 
 use super::{ReplicationStatus, Replicator};
@@ -40,7 +40,7 @@ pub(super) struct EnvelopeFetcher {
     more_in_inbox: bool,
     ticks: u32,
     /// Opens a large envelope of a log; one at a time.
-    opening: Option<(LogId, JoinHandle<()>)>,
+    opening: Option<(LogId, BlockingTask<()>)>,
 }
 
 /// The response to a request: the body of each envelope, if the peer had it.
@@ -174,14 +174,14 @@ impl EnvelopeFetcher {
                 tracing::warn!(%log, %index, %error, "cannot process an envelope");
             }
         };
-        self.opening = Some((log, tokio::task::spawn_blocking(open)));
+        self.opening = Some((log, cresset_tasks::spawn_blocking(open)));
     }
 
     fn request(&mut self) {
         for request in self.queue.due_requests() {
             let sync = self.sync.clone();
             let answers = self.answers.clone();
-            tokio::spawn(async move {
+            cresset_tasks::spawn(async move {
                 let bodies = fetch(&sync, &request).await.unwrap_or_else(|error| {
                     tracing::debug!(hub = %request.peer, %error, "cannot fetch envelopes");
                     Vec::new()

@@ -12,6 +12,7 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::writer::{Head, PeerHeadReport};
 use cresset_provenance::StoreError;
+use cresset_tasks::JoinSetExt;
 use tokio::task::JoinSet;
 
 use super::Replicator;
@@ -71,7 +72,7 @@ async fn is_elsewhere(sync: &Replicator) -> bool {
 fn wait_for_the_other(sync: &Replicator) {
     if sync.log.state.standing() == LogStatus::Writer {
         tracing::error!("another node is connected with this hub's keys; this one signs nothing until that is gone");
-        tokio::task::block_in_place(|| sync.log.writer.pause());
+        cresset_tasks::block_in_place(|| sync.log.writer.pause());
         sync.log.state.set(LogStatus::Elsewhere);
     }
 }
@@ -80,7 +81,7 @@ fn resume_after_other_node(sync: &Replicator) {
     if sync.log.state.standing() == LogStatus::Elsewhere {
         // Signatures that the other node has made so far no longer raise the second-node alarm.
         sync.log.state.begin(sync.log.now());
-        match tokio::task::block_in_place(|| sync.log.writer.resume()) {
+        match cresset_tasks::block_in_place(|| sync.log.writer.resume()) {
             Ok(()) => sync.log.state.set(LogStatus::Writer),
             Err(error) => tracing::error!(%error, "the writer does not start; trying again"),
         }
@@ -94,12 +95,12 @@ async fn ask_all(sync: &Arc<Replicator>) {
     let mut questions = JoinSet::new();
     for hub in asked.iter().copied() {
         let sync = sync.clone();
-        questions.spawn(async move { ask_briefly(&sync, hub).await });
+        questions.spawn_boxed(async move { ask_briefly(&sync, hub).await });
     }
     questions.join_all().await;
     tokio::time::sleep(GATHERING).await;
     if connected().is_subset(&asked) {
-        tokio::task::block_in_place(|| sync.log.writer.peers_asked());
+        cresset_tasks::block_in_place(|| sync.log.writer.peers_asked());
     }
 }
 
@@ -115,8 +116,8 @@ pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
 /// Asks a peer for its newest tree head of this log and reports it. A missing response proves nothing.
 async fn ask_briefly(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, head_at(sync, hub)).await {
-        Ok(Ok(Some(head))) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
-        Ok(Ok(None)) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
+        Ok(Ok(Some(head))) => cresset_tasks::block_in_place(|| report_head(sync, hub, &head)),
+        Ok(Ok(None)) => cresset_tasks::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
         Ok(Err(error)) => tracing::debug!(%hub, %error, "cannot get a peer's checkpoint of this log"),
         Err(_) => tracing::debug!(%hub, "timed out waiting for a peer's checkpoint of this log"),
     }
@@ -126,7 +127,7 @@ async fn ask_briefly(sync: &Replicator, hub: HubId) {
 pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<SignedCheckpoint>, RequestError> {
     match sync.network.request_checkpoint(hub, sync.log.id).await {
         Ok(head) => {
-            let verified = tokio::task::block_in_place(|| verified(sync, &head.note));
+            let verified = cresset_tasks::block_in_place(|| verified(sync, &head.note));
             if verified.is_none() {
                 tracing::warn!(%hub, "a peer's head of this log does not verify");
             }

@@ -15,7 +15,7 @@ use super::Replicator;
 
 /// Finds all heads of a peer that differ from this hub's.
 pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
-    let table = tokio::task::block_in_place(|| sync.store.logs.heads())?;
+    let table = cresset_tasks::block_in_place(|| sync.store.logs.heads())?;
     let mut news = Vec::new();
     let mut questions = vec![HeadRangeDigest::whole(&table)];
     for _ in 0..QUESTIONS_PER_COMPARISON_MAX {

@@ -120,7 +120,7 @@ impl HeartbeatWriter {
     /// Writes the due leaves in cancellable steps, because after an import either kind of leaf can take minutes of reading.
     async fn write_overdue(&self, overdue: &mut VecDeque<DueLeaf>) {
         while let Some(due) = overdue.front().copied() {
-            let more = tokio::task::block_in_place(|| match due {
+            let more = cresset_tasks::block_in_place(|| match due {
                 DueLeaf::Heads => self.heads(),
                 DueLeaf::Slot { start } => self.slot_leaf(start),
             });

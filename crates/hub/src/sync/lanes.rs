@@ -84,7 +84,7 @@ impl FetchLanes {
             }
         }
         if !inline.is_empty()
-            && let Err(error) = tokio::task::block_in_place(|| envelopes::take(&sync.ingest, inline, true))
+            && let Err(error) = cresset_tasks::block_in_place(|| envelopes::take(&sync.ingest, inline, true))
         {
             // The leaves are stored, so the inbox will retry their envelopes.
             tracing::error!(%log, %error, "cannot store inline envelopes yet");

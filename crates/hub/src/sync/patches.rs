@@ -15,9 +15,10 @@ use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
+use cresset_tasks::{JoinSetExt, block_in_place};
 use thiserror::Error;
 use tokio::sync::{Mutex, Notify, Semaphore};
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
 use super::Replicator;
@@ -82,7 +83,7 @@ pub(crate) async fn run(sync: Arc<Replicator>) {
         {
             let wake = workers.entry(log).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
-                tasks.spawn(expander.clone().work(log, wake.clone()));
+                tasks.spawn_boxed(expander.clone().work(log, wake.clone()));
                 wake
             });
             wake.notify_one();

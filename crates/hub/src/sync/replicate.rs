@@ -106,7 +106,7 @@ impl ReplicationTask {
     }
 
     async fn tick(&mut self) {
-        tokio::task::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
+        cresset_tasks::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
         self.step(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
         self.status.send_modify(|status| status.lag = lag);
@@ -128,7 +128,7 @@ impl ReplicationTask {
             SyncEngineOutput::AskNotes { peer, wanted } => self.ask_notes(peer, wanted),
             SyncEngineOutput::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
             SyncEngineOutput::Commit(commit) => {
-                match tokio::task::block_in_place(|| self.commit(&commit)) {
+                match cresset_tasks::block_in_place(|| self.commit(&commit)) {
                     Ok(()) => self.lanes.committed(&commit).await,
                     // These errors must not restart the engine for every further leaf of that log.
                     Err(error @ (StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed)) => {
@@ -144,7 +144,7 @@ impl ReplicationTask {
             }
             SyncEngineOutput::OwnHead { from, log, head } => {
                 if log == self.sync.log.id {
-                    tokio::task::block_in_place(|| gate::report_head(&self.sync, from, &head));
+                    cresset_tasks::block_in_place(|| gate::report_head(&self.sync, from, &head));
                 }
             }
             SyncEngineOutput::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
@@ -158,12 +158,12 @@ impl ReplicationTask {
                     let _intake = self.sync.ingest.intake.lock();
                     evidence::record(&self.sync.log, at, &evidence)
                 };
-                if let Err(error) = tokio::task::block_in_place(record) {
+                if let Err(error) = cresset_tasks::block_in_place(record) {
                     tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
                 }
             }
             SyncEngineOutput::Testify(evidence) => {
-                tokio::task::block_in_place(|| evidence::testify(&self.sync.log, &evidence))
+                cresset_tasks::block_in_place(|| evidence::testify(&self.sync.log, &evidence))
             }
         }
     }
@@ -242,7 +242,7 @@ impl ReplicationTask {
     fn ask_heads(&self, hub: HubId) {
         let sync = self.sync.clone();
         let arrived = self.arrived.clone();
-        tokio::spawn(async move {
+        cresset_tasks::spawn(async move {
             // The start-up check needs a response from the peer. A connection alone says nothing about our log.
             if !sync.log.writer.status().gate_open {
                 sync.log.state.ask.notify_one();
@@ -258,7 +258,7 @@ impl ReplicationTask {
     fn ask_notes(&self, hub: HubId, wanted: Vec<WantedNote>) {
         let network = self.sync.network.clone();
         let arrived = self.arrived.clone();
-        tokio::spawn(async move {
+        cresset_tasks::spawn(async move {
             match network.request_notes(hub, wanted).await {
                 Ok(notes) => {
                     let notes = notes.into_iter().map(|head| (head.log, head.note)).collect();
@@ -272,7 +272,7 @@ impl ReplicationTask {
     fn ask_path(&self, hub: HubId, request: PathRequest) {
         let network = self.sync.network.clone();
         let arrived = self.arrived.clone();
-        tokio::spawn(async move {
+        cresset_tasks::spawn(async move {
             let path = network.request_path(hub, request).await;
             let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "peer gave no Merkle path")).ok();
             let _ =
@@ -283,7 +283,7 @@ impl ReplicationTask {
     fn fetch_entries(&self, hub: HubId, log: LogId, from: LeafIndex, to: LeafIndex, head: TreeSize) {
         let network = self.sync.network.clone();
         let arrived = self.arrived.clone();
-        tokio::spawn(async move {
+        cresset_tasks::spawn(async move {
             let request = EntriesRequest { log, from, to, head };
             let fetched: Result<(), RequestError> = async {
                 let mut packages = network.fetch_entries(hub, request).await?;

@@ -31,7 +31,7 @@ impl Drop for PushTask {
 impl PushTask {
     /// Starts without any knowledge of what the hub has.
     pub(super) fn start(sync: Arc<Replicator>, hub: HubId) -> Self {
-        Self(tokio::spawn(RosterPusher { sync, hub, roster: None, told: Vec::new() }.run()))
+        Self(cresset_tasks::spawn(RosterPusher { sync, hub, roster: None, told: Vec::new() }.run()))
     }
 }
 
@@ -127,7 +127,7 @@ impl RosterPusher {
         }
         if theirs >= ours
             && let RosterResponse::Rosters(rosters) = network.roster(self.hub, RosterRequest::After(before)).await?
-            && let Err(error) = tokio::task::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
+            && let Err(error) = cresset_tasks::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
         {
             tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
         }

@@ -30,7 +30,7 @@ pub(crate) async fn follow(sync: Arc<Replicator>) {
 
 /// Returns whether there are more leaves to read.
 pub(super) fn follow_once(sync: &Replicator) -> bool {
-    tokio::task::block_in_place(|| sync.withdrawals.follow(&sync.ingest.intake)).unwrap_or_else(|error| {
+    cresset_tasks::block_in_place(|| sync.withdrawals.follow(&sync.ingest.intake)).unwrap_or_else(|error| {
         tracing::error!(%error, "withdrawals cannot be applied");
         false
     })
@@ -45,7 +45,7 @@ pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
             tokio::time::sleep(pause).await;
         }
         pause = (pause * 2).min(ASK_PAUSE_MAX);
-        match tokio::task::block_in_place(|| sync.withdrawals.pending_recalls()) {
+        match cresset_tasks::block_in_place(|| sync.withdrawals.pending_recalls()) {
             Ok(recalls) => ask_all(&sync, &recalls, |recall, hub| !recall.is_settled_with(hub)).await,
             Err(error) => tracing::error!(%error, "the register of withdrawals cannot be read"),
         }
@@ -70,7 +70,7 @@ async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&
             };
             let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
             let reports = recalls.iter().copied().zip(reports).collect();
-            if let Err(error) = tokio::task::block_in_place(|| sync.withdrawals.note_reports(hub, reports)) {
+            if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.note_reports(hub, reports)) {
                 return tracing::error!(%hub, %error, "receipts cannot be stored");
             }
         }

@@ -34,7 +34,7 @@ const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
 pub async fn withdraw_derived(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog.subscribe();
     loop {
-        match tokio::task::block_in_place(|| service.cascade()) {
+        match cresset_tasks::block_in_place(|| service.cascade()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 tokio::select! {

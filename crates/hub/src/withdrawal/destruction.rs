@@ -50,7 +50,7 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
             service.suppress_earlier_withdrawals()?;
             service.settle(service.open_cases()?)
         };
-        let next = tokio::task::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
+        let next = cresset_tasks::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
             tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
             None
         });

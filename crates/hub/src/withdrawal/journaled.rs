@@ -54,7 +54,7 @@ impl JournaledWithdrawal {
 pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<String>) {
     while !names.is_empty() {
         tokio::time::sleep(RETRY_PERIOD).await;
-        tokio::task::block_in_place(|| {
+        cresset_tasks::block_in_place(|| {
             if service.has_followed_own_log().unwrap_or(false) {
                 let log = |error: &_| tracing::warn!(%error, "a withdrawal from the journal cannot be logged yet");
                 names.retain(|name| service.finish(name).inspect_err(log).is_err());

@@ -53,7 +53,7 @@ async fn green(hub: &TestHub, number: u8, version: u64) -> String {
 pub(crate) fn withdraw(hub: &HubServices, number: u8, class: Class) -> super::LocalWithdrawalOutcome {
     let order =
         LocalWithdrawalRequest { uuid: id(number), class, reason: "a mistake".to_owned(), by: "a test".to_owned() };
-    tokio::task::block_in_place(|| hub.withdrawals.withdraw(&order)).unwrap()
+    cresset_tasks::block_in_place(|| hub.withdrawals.withdraw(&order)).unwrap()
 }
 
 /// The envelopes that a hub can get now, by fetching or as deliveries.
@@ -87,7 +87,7 @@ fn mirror(from: &HubServices, to: &HubServices) {
 
 /// Does now what the background tasks would do.
 fn work(hub: &HubServices) {
-    tokio::task::block_in_place(|| {
+    cresset_tasks::block_in_place(|| {
         while hub.withdrawals.follow(&hub.ingest.intake).unwrap() {}
         hub.withdrawals.settle(hub.withdrawals.open_cases().unwrap()).unwrap();
     });
@@ -282,7 +282,7 @@ async fn an_envelope_that_arrives_after_its_withdrawal_is_not_opened() {
 async fn a_stricter_attribute_withdraws_the_earlier_versions_and_an_ordinary_edit_does_not() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;
-    let examine = || while tokio::task::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
+    let examine = || while cresset_tasks::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
     examine();
     green(&hub, 1, 100).await;
     green(&hub, 1, 200).await;
@@ -305,7 +305,7 @@ async fn a_stricter_attribute_withdraws_the_earlier_versions_and_an_ordinary_edi
 async fn a_stricter_edition_also_withdraws_the_editions_that_its_origin_has_pruned() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;
-    let examine = || while tokio::task::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
+    let examine = || while cresset_tasks::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
     let edition = |version: u64, second: &str| {
         let mut document: serde_json::Value = serde_json::from_slice(&event(1, version, "tlp:green", second)).unwrap();
         document["Event"]["Tag"] = json!([{ "name": "tlp:green" }, { "name": cresset_interop::feed::FEED_TAG }]);
@@ -316,7 +316,7 @@ async fn a_stricter_edition_also_withdraws_the_editions_that_its_origin_has_prun
         publish(&hub, edition(number * 100, "tlp:green"), None).await;
     }
     replicate(owner, &peer);
-    tokio::task::block_in_place(|| owner.withdrawals.prune_editions(&id(1), |_| Vec::new())).unwrap();
+    cresset_tasks::block_in_place(|| owner.withdrawals.prune_editions(&id(1), |_| Vec::new())).unwrap();
     assert_eq!((copies(owner, 1), copies(&peer, 1)), (2, 6));
 
     publish(&hub, edition(700, "tlp:red"), None).await;
@@ -372,7 +372,7 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
     let view = owner.catalog.views_of(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
-    tokio::task::block_in_place(|| owner.withdrawals.confirm(DestructionScope::Object(id(1)))).unwrap();
+    cresset_tasks::block_in_place(|| owner.withdrawals.confirm(DestructionScope::Object(id(1)))).unwrap();
     let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();
     assert!(view.is_direct && entries.iter().all(|entry| entry.leaf.binding.0 != view.leaf.leaf.0));
     assert_eq!((copies(owner, 1), leaves(owner, LeafKind::Erase)), (0, 1));

@@ -26,7 +26,7 @@ const RETRY: Duration = Duration::from_secs(10);
 pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog.subscribe();
     loop {
-        match tokio::task::block_in_place(|| service.examine_new_versions()) {
+        match cresset_tasks::block_in_place(|| service.examine_new_versions()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 let _ = changes.changed().await;

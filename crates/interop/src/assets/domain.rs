@@ -1,10 +1,10 @@
 //! Parsing of an organisation's domains.
 
+use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 
 use crate::benign::suffix_len;
 use crate::observable::{DomainName, Observable};
-use crate::public_suffix::PublicSuffixes;
 
 /// The domain in A-labels. It may be written as `*.grid.example`, as `@grid.example`, or as the URL of its home page.
 pub(super) fn read(text: &str) -> Result<String, String> {

@@ -15,6 +15,7 @@ use std::sync::{Arc, LazyLock};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{MispSchema, Schema, ValueKind, ValueType};
+use cresset_suffixes::PublicSuffixes;
 use ipnet::IpNet;
 use psl::Psl;
 use sha2::{Digest, Sha256};
@@ -24,7 +25,6 @@ use self::index::{GuardIndex, GuardScope, NameMatches};
 use crate::indicator::{Indicator, RULE_TYPES};
 use crate::misp::default_category;
 use crate::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
-use crate::public_suffix::PublicSuffixes;
 use crate::warninglist::WarningLists;
 
 pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};

@@ -1,11 +1,11 @@
 //! Recognises the type of one value of a list.
 
+use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 
 use super::hint::{TypeHint, is_in};
 use crate::misp::server::indicator;
 use crate::observable::{DomainName, plain_value, refanged, unwrapped};
-use crate::public_suffix::PublicSuffixes;
 
 const VALUE_BYTES_MAX: usize = 8 << 10;
 /// Minimum length of an ssdeep hash, so that a time such as `12:30:45` is not mistaken for one.

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
+use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use super::{address, refang};
-use crate::public_suffix::PublicSuffixes;
 
 /// The first code point of scripts written without spaces, in which each character is a token.
 const UNSPACED_SCRIPTS: char = '\u{2e80}';

@@ -71,7 +71,7 @@ impl LocalCredentials {
 
     async fn sign(&self, name: KeyName, message: Vec<u8>) -> Result<MlDsa65Signature, HandshakeError> {
         let keys = self.keys.clone();
-        let signed = tokio::task::spawn_blocking(move || keys.sign_ml_dsa_65(&name, &message)).await;
+        let signed = cresset_tasks::spawn_blocking(move || keys.sign_ml_dsa_65(&name, &message)).await;
         Ok(signed.map_err(|_| HandshakeError::Session)??)
     }
 }

@@ -31,7 +31,7 @@ impl Signer for TokenKey {
         // rustls signs synchronously and a token takes 1-50 ms, so move this worker's other tasks to another thread.
         let multi_threaded = tokio::runtime::Handle::try_current()
             .is_ok_and(|runtime| runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread);
-        let signature = if multi_threaded { tokio::task::block_in_place(sign) } else { sign() };
+        let signature = if multi_threaded { cresset_tasks::block_in_place(sign) } else { sign() };
         match signature {
             Ok(signature) => Ok(p384_signature_der(&signature)),
             Err(error) => {

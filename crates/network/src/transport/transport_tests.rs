@@ -130,7 +130,7 @@ async fn openssl_cannot_complete_a_handshake() {
     let address = socket.local_addr().unwrap().to_string();
     for version in ["-tls1_3", "-tls1_2"] {
         let address = address.clone();
-        let client = tokio::task::spawn_blocking(move || {
+        let client = cresset_tasks::spawn_blocking(move || {
             let arguments = ["s_client", "-connect", &address, version, "-alpn", "cresset/1"];
             Command::new("openssl").args(arguments).stdin(Stdio::null()).output().unwrap()
         });

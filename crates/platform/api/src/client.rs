@@ -117,7 +117,7 @@ impl ControlClient {
         let stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
         let (mut sender, connection) = handshake::<_, B>(TokioIo::new(stream)).await?;
         // The task ends when the runtime is dropped.
-        tokio::spawn(connection);
+        cresset_tasks::spawn(connection);
         let response = sender.send_request(request).await?;
         if response.status().is_success() {
             return Ok(response);

@@ -75,7 +75,7 @@ pub fn absolute(path: &str) -> Result<PathBuf, ServiceError> {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the task ended unexpectedly"))?
+    cresset_tasks::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the task ended unexpectedly"))?
 }
 
 /// An error response with its HTTP status.

@@ -221,7 +221,7 @@ impl TestGateway {
     /// Starts the peer hub EE or LU, and replicates this hub's releases to it. Call at most once per country.
     pub async fn peer(&self, country: &str) -> GatewayContext {
         let peer = self.hub.start_peer(country, self.hub.services.catalog.formats.clone()).await;
-        tokio::task::block_in_place(|| replicate(&self.hub.services, &peer));
+        cresset_tasks::block_in_place(|| replicate(&self.hub.services, &peer));
         let context = GatewayContext::new(&peer, self.context.accounts.clone(), DefaultPap::default());
         self.peers.lock().push(peer);
         context

@@ -27,7 +27,7 @@ pub async fn read_as<T: Send + 'static>(
         let principal = caller.as_ref().map_or_else(anybody, |caller| caller.principal());
         work(&access.reader(principal, output, waiting))
     };
-    tokio::task::spawn_blocking(move || output.lane().run(work)).await.map_err(|error| HttpError::internal(&error))?
+    cresset_tasks::spawn_blocking(move || output.lane().run(work)).await.map_err(|error| HttpError::internal(&error))?
 }
 
 fn anybody() -> Principal {

@@ -223,9 +223,9 @@ impl SubmissionQueue {
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let _deciding = self.deciding.lock().await;
         let submission = self.require(number)?;
-        let document = tokio::task::block_in_place(|| self.document(number))?;
+        let document = cresset_tasks::block_in_place(|| self.document(number))?;
         if !query.dry_run {
-            tokio::task::block_in_place(|| self.claim(number, &submission, &document))?;
+            cresset_tasks::block_in_place(|| self.claim(number, &submission, &document))?;
         }
         let is_stix = self.publisher.stores_unreleased(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
@@ -236,7 +236,7 @@ impl SubmissionQueue {
         if answer.hold.is_none() && answer.objects.iter().all(is_unreleased) {
             return Ok((answer, None));
         }
-        tokio::task::block_in_place(|| self.remove(number))?;
+        cresset_tasks::block_in_place(|| self.remove(number))?;
         Ok((answer, Some(submission.object)))
     }
 

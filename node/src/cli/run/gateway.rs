@@ -12,6 +12,7 @@ use cresset_gateway::forwarding::{self, WriterClient};
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_provenance::postgres::Postgres;
+use cresset_tasks::JoinSetExt;
 use cresset_token::KeyStore;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -54,11 +55,11 @@ pub(super) async fn serve(
     let handle = axum_server::Handle::new();
     let mut servers = JoinSet::new();
     tracing::info!(address = %listener.address(), "the gateway process runs");
-    servers.spawn(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
+    servers.spawn_boxed(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
     // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
     if let Some(console) = console.filter(|_| !config.console.is_plain()) {
         let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
-        servers.spawn(console.serve(forwarding::forward_all(writer), handle.clone()));
+        servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
     }
     notify("READY=1");
     let next = tokio::select! {
@@ -134,6 +135,6 @@ impl ReplicaViewFactory {
             let routes = forwarding::forward_writes(routes, scopes, &features.all, view.clone(), writer);
             Ok((view, routes))
         };
-        tokio::task::spawn_blocking(open).await.map_err(|error| NodeError::Runtime(error.into()))?
+        cresset_tasks::spawn_blocking(open).await.map_err(|error| NodeError::Runtime(error.into()))?
     }
 }

@@ -50,7 +50,7 @@ pub(super) async fn wait(
         let attempt = {
             let postgres = postgres.clone();
             let config = config.clone();
-            tokio::task::spawn_blocking(move || attempt(&postgres, &config, is_verified))
+            cresset_tasks::spawn_blocking(move || attempt(&postgres, &config, is_verified))
         };
         let fault = match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {
             Ok(Some(backend)) => {
@@ -81,7 +81,7 @@ pub(super) async fn wait(
         }
         role.send_replace(ProcessRole::Standby { fault });
         if let Some(refusals) = refusals.take() {
-            tokio::spawn(refusals);
+            cresset_tasks::spawn(refusals);
             notify("READY=1");
         }
         tokio::time::sleep(RETRY_PERIOD).await;

@@ -12,16 +12,21 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
     ("crates/pinning", &[]),
+    ("crates/tasks", &[]),
     ("crates/provenance", &["pinning", "protocol", "crypto", "token"]),
     ("crates/policy", &["protocol"]),
-    ("crates/interop", &["protocol"]),
+    ("crates/suffixes", &[]),
+    ("crates/interop", &["protocol", "suffixes"]),
     ("crates/cli", &["protocol"]),
     ("crates/timestamp", &["protocol"]),
     // Its tests send a policy bundle.
-    ("crates/network", &["protocol", "crypto", "token", "policy"]),
-    ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation"]),
+    ("crates/network", &["protocol", "crypto", "token", "policy", "tasks"]),
+    (
+        "crates/hub",
+        &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation", "tasks"],
+    ),
     ("crates/federation", &["protocol", "crypto"]),
-    ("pki", &["pinning", "protocol", "federation", "crypto", "token", "policy", "cli"]),
+    ("pki", &["pinning", "protocol", "federation", "crypto", "token", "policy", "cli", "tasks"]),
     ("audit", &["protocol", "federation", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
     ("testnet", &["protocol", "federation", "crypto", "token", "policy", "interop", "provenance", "audit", "sim"]),
@@ -38,6 +43,8 @@ const BANNED: [&str; 8] =
     ["ring", "snow", "libp2p-noise", "libp2p-tls", "libp2p-quic", "pkcs11", "serde_cbor", "openssl-probe"];
 
 const HEAVY: [&str; 4] = ["rocksdb", "openssl-sys", "aws-lc-sys", "libp2p"];
+
+const ALL_EDGES: &str = "normal,build,dev";
 
 /// The directories of the product's crates and of the test tools.
 fn members() -> Vec<String> {
@@ -81,6 +88,7 @@ fn dependencies(member: &str) -> BTreeSet<String> {
 fn resolved() -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--locked", "--filter-platform", "x86_64-unknown-linux-gnu"])
+        .arg("--all-features")
         .current_dir(workspace())
         .output()
         .unwrap();
@@ -103,9 +111,9 @@ fn resolved() -> BTreeMap<String, BTreeSet<String>> {
 
 /// Packages that a build of the selected members compiles, each with its features. The resolved graph above also has what only an
 /// inactive feature names.
-fn compiled(selection: &[&str]) -> BTreeSet<(String, String)> {
+fn compiled(edges: &str, selection: &[&str]) -> BTreeSet<(String, String)> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--locked", "--prefix", "none", "--edges", "normal,build,dev", "--format", "{p}|{f}|"])
+        .args(["tree", "--locked", "--prefix", "none", "--edges", edges, "--format", "{p}|{f}|"])
         .args(["--target", "x86_64-unknown-linux-gnu"])
         .args(selection)
         .current_dir(workspace())
@@ -117,13 +125,41 @@ fn compiled(selection: &[&str]) -> BTreeSet<(String, String)> {
     packages.map(|(package, features)| (package.to_owned(), features.to_owned())).collect()
 }
 
-#[test]
-fn testing_one_crate_compiles_no_dependency_again() {
-    let selected = compiled(&["--package", "cresset-features"]);
+/// Fails if `make test` compiles one of these packages with other features.
+fn assert_features_of_make_test(selected: &BTreeSet<(String, String)>) {
     let is_selected = |package: &String| selected.iter().any(|(other, _)| other == package);
-    let mut missing = &compiled(&[]) - &selected;
+    let mut missing = &compiled(ALL_EDGES, &[]) - selected;
     missing.retain(|(package, _)| is_selected(package));
     assert!(missing.is_empty(), "testnet/features/Cargo.toml must enable these features: {missing:?}");
+}
+
+#[test]
+fn testing_one_crate_compiles_no_dependency_again() {
+    assert_features_of_make_test(&compiled(ALL_EDGES, &["--package", "cresset-features"]));
+}
+
+#[test]
+fn the_tests_reuse_everything_that_cargo_build_compiles() {
+    let only_for_programs = &compiled("normal,build", &[]) - &compiled(ALL_EDGES, &[]);
+    assert!(
+        only_for_programs.is_empty(),
+        "testnet/features/Cargo.toml must enable more features of {only_for_programs:?}"
+    );
+}
+
+#[test]
+fn an_editor_that_selects_the_whole_workspace_compiles_no_dependency_again() {
+    assert_features_of_make_test(&compiled(ALL_EDGES, &["--workspace"]));
+}
+
+/// `.ci/cargo/build-script` does not compile these two for the quick profile.
+#[test]
+fn only_rocksdb_links_the_c_libraries_for_compression() {
+    for library in ["lz4-sys", "zstd-sys"] {
+        let users = compiled(ALL_EDGES, &["--invert", library, "--depth", "1"]);
+        let names: Vec<&str> = users.iter().filter_map(|(package, _)| package.split(' ').next()).collect();
+        assert_eq!(names, ["librocksdb-sys", library]);
+    }
 }
 
 #[test]
@@ -213,7 +249,7 @@ fn no_module_is_called_after_nothing() {
 
 #[test]
 fn nothing_classical_or_unmaintained_is_linked() {
-    let compiled = compiled(&["--workspace"]);
+    let compiled = compiled(ALL_EDGES, &["--workspace", "--all-features"]);
     let linked: BTreeSet<&str> = compiled.iter().filter_map(|(package, _)| package.split(' ').next()).collect();
     assert!(linked.contains("aws-lc-sys"), "the tree was not read");
     for banned in BANNED {

@@ -25,7 +25,7 @@ impl<T: Send + 'static> OperatorCache<T> {
         self.0.lock().insert(owner, (ticket.clone(), thing));
         let cache = Arc::downgrade(&self.0);
         let expiring = ticket.clone();
-        tokio::spawn(async move {
+        cresset_tasks::spawn(async move {
             tokio::time::sleep(ENTRY_LIFETIME).await;
             drop(cache.upgrade().and_then(|cache| Self(cache).take(&owner, &expiring)));
         });

@@ -168,7 +168,7 @@ async fn real_files_give_readable_pages_and_downloads() {
     let entry =
         json!({ "cveID": "CVE-2018-0171", "vendorProject": "Cisco", "product": "IOS", "dateAdded": "2021-11-03" });
     let kev = json!({ "catalogVersion": "1", "dateReleased": "2024-04-01T00:00:00Z", "count": 1, "vulnerabilities": [entry] });
-    tokio::task::block_in_place(|| ExploitedListStore::new(&hub.context).import(kev.to_string().as_bytes(), false))
+    cresset_tasks::block_in_place(|| ExploitedListStore::new(&hub.context).import(kev.to_string().as_bytes(), false))
         .unwrap();
     assert_has(&analyst.get(&paths[0]).await.text(), &["listed in CISA KEV since 2021-11-03"]);
 }

@@ -65,7 +65,7 @@ async fn choose(State(door): State<Arc<SignInState>>, extensions: Extensions, qu
 async fn confirm_link(State(door): State<Arc<SignInState>>, query: FormFields) -> PageResult {
     let Some(link) = SessionSecret::parse(query.text("code")) else { return door.refuse(USED_LINK) };
     let site = door.site.clone();
-    match tokio::task::spawn_blocking(move || site.sessions.account(SecretPurpose::Link, &link)).await?? {
+    match cresset_tasks::spawn_blocking(move || site.sessions.account(SecretPurpose::Link, &link)).await?? {
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() })
         }
@@ -77,7 +77,7 @@ async fn by_link(State(door): State<Arc<SignInState>>, headers: HeaderMap, body:
     let form = door.form(&headers, &body)?;
     let Some(link) = SessionSecret::parse(form.text("code")) else { return door.refuse(USED_LINK) };
     let site = door.site.clone();
-    match tokio::task::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
+    match cresset_tasks::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
         Some(account) => door.admit(account, SignInMethod::Link, "/").await,
         None => door.refuse(USED_LINK),
     }
@@ -158,7 +158,7 @@ impl SignInState {
         let site = self.site.clone();
         let id = account.id;
         let session =
-            tokio::task::spawn_blocking(move || site.sessions.issue(SecretPurpose::Session, &id, method)).await??;
+            cresset_tasks::spawn_blocking(move || site.sessions.issue(SecretPurpose::Session, &id, method)).await??;
         tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
         let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];
         Ok((AppendHeaders(cookies), Redirect::to(local_path(next))).into_response())

@@ -16,8 +16,8 @@ use cresset_api::output::abridged;
 use cresset_hub::benign::{BenignEntry, BenignEntryOptions, BenignValueService};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
+use cresset_tasks::block_in_place;
 use serde::Deserialize;
-use tokio::task::block_in_place;
 
 use self::types::{BenignChange, BenignRequest, BenignResponse};
 

@@ -60,7 +60,7 @@ async fn list(State((control, accounts)): RouteState) -> ApiResult<ContributionL
 }
 
 async fn show(State((control, accounts)): RouteState, Path(id): Path<u64>) -> ApiResult<ContributionResponse> {
-    Ok(Json(tokio::task::block_in_place(|| control.contribution(&accounts, id))?))
+    Ok(Json(cresset_tasks::block_in_place(|| control.contribution(&accounts, id))?))
 }
 
 async fn publish(State((control, _)): RouteState, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
@@ -69,7 +69,7 @@ async fn publish(State((control, _)): RouteState, caller: Caller, body: Body) ->
 
 async fn refuse(State((control, accounts)): RouteState, caller: Caller, body: Body) -> ApiResult<ContributionSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(tokio::task::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
+    Ok(Json(cresset_tasks::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
 }
 
 impl ContributionService {

@@ -47,7 +47,7 @@ async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
         *state = FsckState { running: true, ..FsckState::default() };
         let inspection = control.inspection.clone();
         let control = control.clone();
-        tokio::task::spawn_blocking(move || {
+        cresset_tasks::spawn_blocking(move || {
             let directory = control.log.membership.snapshot().directory.clone();
             let scope = StoreCheckScope { directory: &directory, own: control.log.id };
             let report = scope.look(&control.store, &|progress| {

@@ -183,6 +183,6 @@ impl Connector for ScheduledExport {
             return Ok(StepProgress::Postponed(Duration::from_secs(self.config.every.min(START_DELAY_S))));
         }
         // Not on a detached thread, which would keep the database open after the hub has stopped.
-        Ok(tokio::task::block_in_place(|| self.export_next(LEAVES_MAX))?)
+        Ok(cresset_tasks::block_in_place(|| self.export_next(LEAVES_MAX))?)
     }
 }

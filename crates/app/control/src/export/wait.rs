@@ -5,7 +5,7 @@ use std::time::Duration;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::StoreError;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use super::confirmation::{ConfirmationSnapshot, LogConfirmation};

@@ -15,7 +15,7 @@ use cresset_api::http::{ApiResult, read_json};
 use cresset_api::orders::{OperatorActionLog, reason_of};
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::{HistoryProgress, HistoryService};
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use self::types::{HistoryApprovalRequest, HistoryRetryRequest};
 use crate::benign::ORDER_BYTES_MAX;

@@ -11,7 +11,7 @@ use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::reason_of;
 use cresset_hub::error::ServiceError;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use self::types::{LegalHoldRequest, LegalHoldResponse, LegalHoldsResponse};
 use crate::withdrawals::{WithdrawalService, parse_uuid};

@@ -84,7 +84,7 @@ impl ObjectListService {
             (None, Some(after), _) => self.cursor(after)?,
             (cursor, None, None) => {
                 let cursor = cursor.as_deref().map(|text| self.cursor(text)).transpose()?;
-                return tokio::task::block_in_place(|| self.older(&filter, cursor));
+                return cresset_tasks::block_in_place(|| self.older(&filter, cursor));
             }
             _ => {
                 return Err(ServiceError::usage(
@@ -95,7 +95,7 @@ impl ObjectListService {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();
         loop {
-            let page = tokio::task::block_in_place(|| self.newer(&filter, &mut after))?;
+            let page = cresset_tasks::block_in_place(|| self.newer(&filter, &mut after))?;
             let is_over = !page.objects.is_empty() || tokio::time::Instant::now() >= deadline;
             if is_over || !matches!(tokio::time::timeout_at(deadline, changes.changed()).await, Ok(Ok(()))) {
                 return Ok(page);

@@ -26,7 +26,7 @@ pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
 }
 
 async fn object(State(catalog): RouteState, Path((uuid, format)): Path<(String, String)>) -> ApiResult<Conversion> {
-    Ok(Json(tokio::task::block_in_place(|| convert(&catalog, &uuid, &format))?))
+    Ok(Json(cresset_tasks::block_in_place(|| convert(&catalog, &uuid, &format))?))
 }
 
 fn convert(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, ServiceError> {

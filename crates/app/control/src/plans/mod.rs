@@ -23,7 +23,7 @@ async fn look(
 ) -> ApiResult<PlanResponse> {
     let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
-    Ok(Json(tokio::task::block_in_place(|| plans.plan(&query, &body))?))
+    Ok(Json(cresset_tasks::block_in_place(|| plans.plan(&query, &body))?))
 }
 
 async fn approve(
@@ -34,7 +34,7 @@ async fn approve(
 ) -> ApiResult<PlanResponse> {
     let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
-    Ok(Json(tokio::task::block_in_place(|| plans.approve_plan(caller, query, &body))?))
+    Ok(Json(cresset_tasks::block_in_place(|| plans.approve_plan(caller, query, &body))?))
 }
 
 fn bytes_max(query: &PlanQuery) -> usize {

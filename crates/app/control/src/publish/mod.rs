@@ -25,7 +25,7 @@ use cresset_hub::withdrawal::Withdrawals;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
 use crate::withdrawals::parse_uuid;

@@ -78,7 +78,7 @@ impl ReviewService {
         self.record_case(uid, reason, &said(&request), &case);
         let publisher = self.publisher.clone();
         let answered = own.uuid;
-        let released = tokio::task::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
+        let released = cresset_tasks::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
         released.map_err(|_| ServiceError::internal("the publishing task ended unexpectedly"))??;
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }

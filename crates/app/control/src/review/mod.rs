@@ -55,7 +55,7 @@ async fn show(State(control): State<ReviewService>, Path(id): Path<u64>) -> ApiR
 
 async fn order(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(tokio::task::block_in_place(|| control.decide_case(caller, order))?))
+    Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, order))?))
 }
 
 async fn answer(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<AnsweredCase> {

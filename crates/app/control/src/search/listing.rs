@@ -43,7 +43,7 @@ pub(crate) fn routes(listing: BlockListExplainer) -> Router {
 
 async fn explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
     let order: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(tokio::task::block_in_place(|| control.explain(order))?))
+    Ok(Json(cresset_tasks::block_in_place(|| control.explain(order))?))
 }
 
 /// A stored object's indicators, and which of them an account's block lists may include.

@@ -77,7 +77,7 @@ impl ValueSearchService {
         if order.values.iter().any(|value| value.trim().is_empty()) {
             return Err(ServiceError::usage("cannot search for an empty value"));
         }
-        tokio::task::block_in_place(|| self.look_for(order))
+        cresset_tasks::block_in_place(|| self.look_for(order))
     }
 
     fn look_for(&self, order: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {

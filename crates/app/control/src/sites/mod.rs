@@ -18,7 +18,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sites::SiteDeclarationService;
 use cresset_protocol::membership::roster::HubEntry;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, terms};

@@ -14,7 +14,7 @@ pub async fn run(status: StatusService) {
     let mut logged = BTreeSet::new();
     loop {
         let now = status.log.now();
-        let findings = tokio::task::block_in_place(|| {
+        let findings = cresset_tasks::block_in_place(|| {
             let mut findings = vec![checks::clock(&status.peers().peers, now)];
             findings.extend(status.deadlines().iter().map(|deadline| checks::deadline(deadline, now)));
             findings

@@ -90,7 +90,7 @@ async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let hub = &alone.control;
     let file = event(5, "tlp:green", 3);
     let order = PublishParameters::default();
-    tokio::task::block_in_place(|| {
+    cresset_tasks::block_in_place(|| {
         let plans = publish::plan(&hub.status.publisher, &file, &order).unwrap();
         publish::execute(&hub.status.publisher, plans, &order)
     });
@@ -192,7 +192,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
             .is_some()
     );
     alone.pass(60);
-    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
     let stored = hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let record = record_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = Overrides::of_record(&record).unwrap();

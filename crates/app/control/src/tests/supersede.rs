@@ -115,7 +115,7 @@ async fn a_version_on_hold_does_not_overtake_a_red_one() {
     publish(hub, event(100, "tlp:green", 3), "--hold 60").await;
     publish(hub, event(200, "tlp:red", 3), "").await;
     alone.pass(60);
-    tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
     assert!(releases(hub).iter().all(|(.., hubs)| *hubs == 0) && served(hub).await.0 == 200);
 }
 

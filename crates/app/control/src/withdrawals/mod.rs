@@ -25,8 +25,8 @@ use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_tasks::block_in_place;
 use serde::Deserialize;
-use tokio::task::block_in_place;
 
 use self::types::{
     AllowContentRequest, ConfirmDestructionRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal,

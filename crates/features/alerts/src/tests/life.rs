@@ -145,7 +145,7 @@ async fn subscribers_hear_of_arrivals_and_deadlines_and_the_sender_gets_a_receip
     let net = Net::start().await;
     let stop = CancellationToken::new();
     let mut changed = net.ee.subscribe();
-    let running = tokio::spawn(net.ee.alerts.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(net.ee.alerts.clone().run(stop.clone()));
     let alert = net.at.alert(form("green", &[])).await;
     net.sync();
     let story = async {

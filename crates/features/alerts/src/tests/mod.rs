@@ -21,7 +21,7 @@ use cresset_interop::Formats;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::log::alert::{AlertShare, AlertStep};
 use cresset_protocol::membership::chain::RosterFile;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use crate::*;
 

@@ -12,7 +12,7 @@ use cresset_gateway::connector::{
 use cresset_gateway::outbound::OutboundClient;
 use cresset_gateway::{ConnectorDirection, HubInfo};
 use cresset_protocol::diagnostic::Problem;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 use url::Url;
 
 use super::config::ReferenceConfig;

@@ -10,10 +10,10 @@ use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, blocking, read_json};
 use cresset_api::orders::OperatorActionLog;
 use cresset_hub::error::ServiceError;
+use cresset_tasks::block_in_place;
 use futures::StreamExt;
 use serde::Deserialize;
 use tokio::runtime::Handle;
-use tokio::task::block_in_place;
 
 use super::parse::FILE_BYTES_MAX;
 use super::store::ReferenceStore;

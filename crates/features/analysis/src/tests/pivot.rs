@@ -210,6 +210,6 @@ async fn hidden_objects_and_units_and_withdrawn_ones_leave_no_trace() {
     let uuid = ObjectUuid::parse_hyphenated(&uuid(5)).unwrap();
     let order =
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     assert_eq!(answers().await, before);
 }

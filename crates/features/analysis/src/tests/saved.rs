@@ -80,7 +80,7 @@ async fn new_hits_follow_the_rights_and_the_pool_at_reading_time() {
     let uuid = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
     let order =
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     assert!(new_hits(&searches(&hub, &uncleared).await[0]).is_empty());
 }
 

@@ -11,9 +11,10 @@ use cresset_hub::error::ServiceError;
 use cresset_network::{AttachmentPiece, RequestError, RequestRejection, STREAMS_PER_HUB_MAX};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_tasks::{JoinSetExt, block_in_place};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::turn::FetchInterruption;
@@ -134,7 +135,7 @@ impl FetchManager {
         let mut running = JoinSet::new();
         loop {
             for (item, cancel) in self.take_queued() {
-                running.spawn(cancel.run_until_cancelled_owned(self.clone().fetch(item)));
+                running.spawn_boxed(cancel.run_until_cancelled_owned(self.clone().fetch(item)));
             }
             tokio::select! {
                 () = self.queued.notified() => {}

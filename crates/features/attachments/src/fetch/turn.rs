@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use cresset_network::{
     AttachmentPiece, AttachmentRequest, AttachmentStream, CHUNKS_PER_REQUEST_MAX, ChunkRange, RequestError,
 };
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
-use tokio::task::block_in_place;
 
 use crate::chunks;
 use crate::context::{AttachmentContext, StoredManifest};

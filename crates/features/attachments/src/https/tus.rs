@@ -15,9 +15,9 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::response::PublishResponse;
 use cresset_interop::attachment::ATTACHMENT_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -199,7 +199,7 @@ impl AttachmentRoutes {
         let account = account.ok_or_else(|| HttpError::forbidden("The account is disabled."))?;
         let by = uploader(&account)?;
         // Spawn a task, so that the access log is written even if the client disconnects.
-        let finishing = tokio::spawn(async move {
+        let finishing = cresset_tasks::spawn(async move {
             let answer = self.attachments.uploads().finish(by, &upload.id, FinishUploadOptions::default()).await?;
             let record = || {
                 self.access

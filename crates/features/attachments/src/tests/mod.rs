@@ -137,7 +137,7 @@ impl Side {
 
     fn started(mut self) -> Self {
         let stop = CancellationToken::new();
-        self.running = Some((stop.clone(), tokio::spawn(self.attachments.clone().run(stop))));
+        self.running = Some((stop.clone(), cresset_tasks::spawn(self.attachments.clone().run(stop))));
         self
     }
 

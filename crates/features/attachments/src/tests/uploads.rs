@@ -120,7 +120,7 @@ async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
             asked.send(()).unwrap();
             std::future::pending::<Result<Bytes, Infallible>>().await
         });
-        tokio::spawn(async move { uploads.append(by, &id, 0, stalls).await });
+        cresset_tasks::spawn(async move { uploads.append(by, &id, 0, stalls).await });
         is_asked.await.unwrap();
     }
     // The timeout is shorter than the idle limit that would end the stalled uploads.

@@ -17,10 +17,10 @@ use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::submit::options;
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_tasks::block_in_place;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use self::register::{UploadRegistry, UploadSecret, UploadSlot};
@@ -106,7 +106,7 @@ impl UploadService {
         let body: AppendBody = body.map(|piece| piece.ok()).boxed();
         let turn = self.take_turn(by, id).await?;
         // In a task, so that the upload stays locked until its last write has ended.
-        tokio::spawn(self.clone().receive(by, turn, offset, body)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn(self.clone().receive(by, turn, offset, body)).await.map_err(ServiceError::internal)?
     }
 
     /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
@@ -127,7 +127,7 @@ impl UploadService {
         let session = slot.session.clone().lock_owned().await;
         let uploads = self.clone();
         let mut turn = UploadGuard { slot, session, interrupt: self.stop.child_token() };
-        let reading = tokio::task::spawn_blocking(move || uploads.manifest(&mut turn));
+        let reading = cresset_tasks::spawn_blocking(move || uploads.manifest(&mut turn));
         let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
         if !manifest.sha256.eq_ignore_ascii_case(sha256) {
             return Err(
@@ -267,7 +267,7 @@ impl UploadService {
     ) -> Result<T, ServiceError> {
         let uploads = self.clone();
         let mut turn = self.take_turn(by, id).await?;
-        tokio::task::spawn_blocking(move || work(&uploads, &mut turn)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn_blocking(move || work(&uploads, &mut turn)).await.map_err(ServiceError::internal)?
     }
 
     fn session<'t>(&self, turn: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Context as Hash, SHA256};
 use axum::body::Bytes;
 use cresset_interop::attachment::ContentKey;
+use cresset_tasks::block_in_place;
 use data_encoding::HEXLOWER;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use super::tail::PartialChunkFile;

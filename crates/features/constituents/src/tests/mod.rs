@@ -244,7 +244,7 @@ async fn feeds_from_extracts_equal_feeds_from_objects_under_each_policy() {
     hub.publish_mixed_markings().await;
     let from_objects = feeds_under_each_policy(&hub, &keys).await;
     assert!(from_objects.iter().all(|feed| feed.contains("198.51.100.101") && !feed.contains("198.51.100.104")));
-    tokio::task::block_in_place(|| hub.context.access.update_extracts(&extractors)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.access.update_extracts(&extractors)).unwrap();
     hub = hub.restart().await;
     let concerns = Arc::new(ConcernService::new(&hub.context));
     hub.mount(concerns);

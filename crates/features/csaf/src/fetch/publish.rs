@@ -70,7 +70,7 @@ impl CsafFetcher {
         report: &mut FetchSummary,
     ) -> Result<()> {
         // Require exactly one document, because a second would bypass the ownership check.
-        let (advisory, label) = match tokio::task::block_in_place(|| read_head(&document)) {
+        let (advisory, label) = match cresset_tasks::block_in_place(|| read_head(&document)) {
             Ok(head) => head,
             Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
         };

@@ -259,7 +259,7 @@ async fn a_stopped_provider_is_reported_and_nothing_is_lost() {
     let sources = vec![SourceConfig { every: 1, ..source(&vendor.server) }];
     let gateway = Arc::new(CsafGateway::new(&hub.context, ProviderConfig::default(), sources));
     let stop = CancellationToken::new();
-    let running = tokio::spawn(gateway.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
     let health = || gateway.targets().remove(0);
     let outage = async {
         while health().error.is_none() {

@@ -25,7 +25,7 @@ async fn publish(hub: &TestGateway, advisory: &Value) -> ObjectUuid {
 
 fn withdraw(hub: &TestGateway, uuid: ObjectUuid) {
     let order = LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "test".into() };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
 fn ids(feed: &Value) -> Vec<&str> {

@@ -127,7 +127,7 @@ impl BlockLists {
             objects.iter().for_each(|object| view.forget(object));
             Ok(())
         };
-        let watching = tokio::spawn(self.clone().watch(stop.clone()));
+        let watching = cresset_tasks::spawn(self.clone().watch(stop.clone()));
         stop.run_until_cancelled(follower.removals(forget)).await;
         let _ = watching.await;
     }
@@ -139,7 +139,7 @@ impl BlockLists {
             let request = Arc::new(());
             let began = Instant::now();
             let wanted = Arc::downgrade(&request);
-            let mut checking = tokio::task::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check(wanted)));
+            let mut checking = cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check(wanted)));
             let checked = stop.run_until_cancelled(&mut checking).await;
             match checked {
                 Some(Ok(Err(error))) => tracing::warn!(%error, "cannot check the growth of block lists"),

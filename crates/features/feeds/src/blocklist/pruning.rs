@@ -20,7 +20,7 @@ impl BlockLists {
         let mut done = HashSet::new();
         loop {
             tokio::time::sleep(PAUSE).await;
-            match tokio::task::block_in_place(|| self.prune_changed_feeds(&done)) {
+            match cresset_tasks::block_in_place(|| self.prune_changed_feeds(&done)) {
                 Ok(current) => done = current,
                 Err(error) => tracing::warn!(%error, "cannot list the feeds"),
             }

@@ -106,7 +106,7 @@ fn streamed(mut start: String, list: Arc<ServedBlockList>) -> Body {
     let chunks = stream::iter((0..list.len).step_by(CHUNK_ENTRIES)).map(move |first| {
         let list = list.clone();
         let mut lines = std::mem::take(&mut start);
-        tokio::task::spawn_blocking(move || {
+        cresset_tasks::spawn_blocking(move || {
             list.write(first, CHUNK_ENTRIES, &mut lines);
             Bytes::from(lines)
         })

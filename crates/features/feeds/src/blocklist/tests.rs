@@ -58,7 +58,7 @@ fn event(number: u8, version: u64, domain: &str, tags: &[&str]) -> String {
 
 fn mark_benign(hub: &TestGateway, value: &str) {
     let options = BenignEntryOptions { by: "an operator".into(), reason: "ours".into(), lifetime_s: None };
-    tokio::task::block_in_place(|| hub.context.publisher.benign.add(&[value.to_owned()], false, &options)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.publisher.benign.add(&[value.to_owned()], false, &options)).unwrap();
 }
 
 fn withdraw(hub: &TestGateway, number: u8) {
@@ -68,7 +68,7 @@ fn withdraw(hub: &TestGateway, number: u8) {
         reason: "a mistake".into(),
         by: "an operator".into(),
     };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -234,7 +234,7 @@ async fn a_cached_list_follows_embargoes_and_the_policy() {
         forbid (principal, action == Action::"export", resource) when { !principal.own };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     assert_eq!(both().await, ["a.example\nb.example\n", ""]);
 }
 
@@ -276,7 +276,7 @@ async fn a_cancelled_pass_over_all_objects_continues_and_misses_no_change() {
     let mut view = super::view::BlockListView::default();
     let request = Arc::new(());
     let refresh = |view: &mut super::view::BlockListView, request| {
-        tokio::task::block_in_place(|| view.refresh(&lists.inputs(&lists.own_reader(request)).unwrap()).is_ok())
+        cresset_tasks::block_in_place(|| view.refresh(&lists.inputs(&lists.own_reader(request)).unwrap()).is_ok())
     };
     assert!(refresh(&mut view, Arc::downgrade(&request)));
     // As if a pass had stopped before the fourth object. The missing second one shows that it does not begin again.

@@ -20,9 +20,9 @@ use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::startup::fixture::replicate_since;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::task::block_in_place;
 use tower::ServiceExt;
 
 use super::connector::ListConnector;

@@ -110,7 +110,7 @@ pub(crate) async fn post(
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "The hub cannot publish at the moment."));
     }
     // In a task of its own, so that a client that disconnects cannot keep a publish out of the access log.
-    let published = tokio::spawn(publish(context, caller, list, query)).await;
+    let published = cresset_tasks::spawn(publish(context, caller, list, query)).await;
     published.map_err(|error| HttpError::internal(&error))?.map(Json)
 }
 
@@ -129,7 +129,7 @@ async fn publish(
     if !is_dry_run && !unchanged {
         let uuid = ObjectUuid::parse_hyphenated(&object.uuid).map_err(|error| HttpError::internal(&error))?;
         let reader = context.access.reader(caller.principal(), OUTPUT, Weak::new());
-        tokio::task::block_in_place(|| reader.record(AccessAction::Published, &uuid))?;
+        cresset_tasks::block_in_place(|| reader.record(AccessAction::Published, &uuid))?;
     }
     let reason = object.not_released.map(|why| why.reason);
     let state = match response.hold {

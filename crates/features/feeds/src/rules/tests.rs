@@ -86,7 +86,7 @@ async fn a_hidden_or_withdrawn_file_is_absent() {
             reason: "Sent by mistake".to_owned(),
             by: "test".to_owned(),
         };
-        tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+        cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     }
     sees_nothing(&cleared).await;
 }

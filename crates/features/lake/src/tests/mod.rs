@@ -16,11 +16,11 @@ use cresset_hub::policy::national;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::record::Field;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::LakeError;

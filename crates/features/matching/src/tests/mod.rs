@@ -19,9 +19,9 @@ use cresset_interop::Formats;
 use cresset_interop::matching::MatchBody;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::chain::RosterFile;
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use crate::background::Inbox;
 use crate::service::new_id;

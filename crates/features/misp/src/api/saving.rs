@@ -38,7 +38,7 @@ pub(super) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
     let started = Instant::now();
-    pad_not_found(started, tokio::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
+    pad_not_found(started, cresset_tasks::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -46,7 +46,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&ApiState) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let api = api.clone();
-    tokio::task::spawn_blocking(move || work(&api)).await.map_err(|_| ApiError::interrupted())?
+    cresset_tasks::spawn_blocking(move || work(&api)).await.map_err(|_| ApiError::interrupted())?
 }
 
 /// Saves the version that `make` returns, if any, and passes on its other result.
@@ -119,7 +119,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let event = pending.event;
     let is_on_hold = state == ContributionStatus::OnHold;
     let remember = move || contributions.record_release(contribution, is_on_hold, &document);
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {
+    if let Ok(Err(error)) = cresset_tasks::spawn_blocking(remember).await {
         // It is published already, so the request must not fail.
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }

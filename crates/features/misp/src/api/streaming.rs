@@ -56,7 +56,7 @@ pub(super) async fn stream(
         connection: ResponseWriterState::Buffering { begin, _permit: permit },
         request: Arc::downgrade(&request),
     };
-    tokio::task::spawn_blocking(move || {
+    cresset_tasks::spawn_blocking(move || {
         let outcome =
             output.lane().run(|| work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer));
         // This fails only if the client has disconnected, or if an error comes after the first byte.

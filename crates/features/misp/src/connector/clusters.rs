@@ -30,7 +30,7 @@ pub(super) async fn attach(
         };
         let missing;
         (document, missing, fetched) =
-            tokio::task::spawn_blocking(attempt).await.map_err(|_| ConnectorError::Stopped)?;
+            cresset_tasks::spawn_blocking(attempt).await.map_err(|_| ConnectorError::Stopped)?;
         if missing.is_empty() {
             return Ok(document);
         }

@@ -12,6 +12,7 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::ExportSurface;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::StoreError;
+use cresset_tasks::JoinSetExt;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -42,7 +43,7 @@ impl MispConnectorSet {
         let mut followers = JoinSet::new();
         let mut rounds = Vec::new();
         for connector in self.0.values() {
-            followers.spawn(connector.clone().follow());
+            followers.spawn_boxed(connector.clone().follow());
             rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
         }
         runner::run(rounds, stop).await;

@@ -121,7 +121,7 @@ async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry
             _ => Ok(false),
         }
     };
-    let may_return = tokio::task::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
+    let may_return = cresset_tasks::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
     let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
     Ok(SyncEntry { outcome: SyncOutcome::Withdrawn, detail, may_return, ..entry })
 }
@@ -177,7 +177,7 @@ impl MispConnector {
         let report = self.publisher.publish(None, last.document, at_once).await?;
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let order = self.order(uuid, "deleted or restricted on the server");
-            tokio::task::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
+            cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
             state.record(vec![(uuid, SyncEntry { may_return: true, ..entry.withdrawn() })])?;
             // Keep it out of the next run's report.
             state.take_changed();

@@ -209,7 +209,7 @@ async fn process(
             forget_deleted(document).and_then(|kept| Contribution::read(kept, Creator::IfUnnamed(&own), spare, now));
         read.map_err(PublishError::Parse)
     };
-    let read = tokio::task::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
+    let read = cresset_tasks::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
     let contribution = match read {
         Ok(contribution) if contribution.uuid != *event => {
             return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));

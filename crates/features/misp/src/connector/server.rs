@@ -164,7 +164,7 @@ impl MispServerClient {
     /// An event as the server has it, to be compared with what it should have.
     pub(super) async fn copy(&self, uuid: &ObjectUuid) -> Result<Option<RemoteCopy>> {
         let Some(body) = self.event(uuid).await? else { return Ok(None) };
-        let read = tokio::task::spawn_blocking(move || RemoteCopy::read("events/view", &body)).await;
+        let read = cresset_tasks::spawn_blocking(move || RemoteCopy::read("events/view", &body)).await;
         read.map_err(|_| ConnectorError::Stopped)?.map(Some)
     }
 

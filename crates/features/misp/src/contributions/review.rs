@@ -139,7 +139,7 @@ impl Contributions {
         let this = self.clone();
         let released = Contribution { since: self.hub.now(), ..contribution };
         let record = move || this.record_release(released, is_on_hold, &copy);
-        tokio::task::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
+        cresset_tasks::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
         Ok((report?, Some(event)))
     }
 

@@ -9,8 +9,8 @@ use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::access::SearchTerm;
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest, SubjectFindRequest};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use crate::MispGateway;
 use crate::contributions::{ContributionEntry, ContributionQueue, Contributions, DraftLayout};

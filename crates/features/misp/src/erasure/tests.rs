@@ -15,9 +15,9 @@ use cresset_hub::subject::{
 use cresset_hub::withdrawal::DestructionScope;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_tasks::block_in_place;
 use cresset_test_support::misp::{self, Role};
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::MispGateway;
@@ -65,7 +65,7 @@ impl Hub {
         let misp = Arc::new(MispGateway::open(&hub.context, contributions, hub.directory(), None, Vec::new()).unwrap());
         hub.mount(misp.clone());
         let stop = CancellationToken::new();
-        tokio::spawn(misp.clone().run(stop.clone()));
+        cresset_tasks::spawn(misp.clone().run(stop.clone()));
         let writer = hub.account(AccountKind::Person, &[TestPermission::Publishes, TestPermission::NeedToKnow]);
         let reader = hub.account_of(
             "CERT Beta",

@@ -103,7 +103,7 @@ impl MispEventService {
             let _permit = permit;
             work(&events.reader(&caller, output, waiting))
         };
-        tokio::task::spawn_blocking(move || output.lane().run(work)).await.ok()
+        cresset_tasks::spawn_blocking(move || output.lane().run(work)).await.ok()
     }
 
     /// Waits for a reader permit in the output's lane.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::error::ServiceError;
-use tokio::task::{JoinSet, block_in_place};
+use cresset_tasks::{JoinSetExt, block_in_place};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -31,12 +32,12 @@ pub(crate) async fn run(slot: &ChannelSlot, stop: &CancellationToken) {
 /// Returns whether the channel was replaced. All tasks have stopped by then, so old and new tasks never share state.
 async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
-    tasks.spawn(arrivals(channel.clone()));
-    tasks.spawn(follow(channel.clone(), watched::collect));
-    tasks.spawn(follow(channel.clone(), concerns::collect));
-    tasks.spawn(overdue(channel.clone()));
+    tasks.spawn_boxed(arrivals(channel.clone()));
+    tasks.spawn_boxed(follow(channel.clone(), watched::collect));
+    tasks.spawn_boxed(follow(channel.clone(), concerns::collect));
+    tasks.spawn_boxed(overdue(channel.clone()));
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
-        tasks.spawn(conditions(channel.clone(), topic));
+        tasks.spawn_boxed(conditions(channel.clone(), topic));
     }
     // Tasks of topics that a channel does not subscribe to end at once.
     let failure = async {

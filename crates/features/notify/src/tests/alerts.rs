@@ -73,7 +73,7 @@ async fn an_outage_and_a_restart_lose_nothing() {
         reason: "a test".into(),
         by: "a test".into(),
     };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     let alerts = Arc::new(AlertService::new(&hub.context));
     alerts.send(&AlertAuthor::operator(), alert("while stopped", "green")).await.unwrap();
     drop(alerts);
@@ -135,7 +135,7 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
     let sources = factory.channel(&parse(&csirts.channel("inside", "")).unwrap()[0]);
     let uuid = ObjectUuid::parse_hyphenated(&warning.id).unwrap();
     let channels = eventually(|| {
-        let shown = tokio::task::block_in_place(|| running.alerts.show(&sources.reader(), &uuid)).unwrap()?;
+        let shown = cresset_tasks::block_in_place(|| running.alerts.show(&sources.reader(), &uuid)).unwrap()?;
         (!shown.deliveries.is_empty()).then(|| Vec::from_iter(shown.deliveries.into_iter().map(|one| one.channel)))
     });
     assert_eq!(channels.await, ["csirts"]);

@@ -134,7 +134,7 @@ async fn digests_wait_during_an_emergency_stop() {
     let membership = &hub.hub.services.log.membership;
     let at = hub.context.hub.now();
     let set_stop = |order: Option<OperatorDecision>| {
-        tokio::task::block_in_place(|| membership.order(at, |brake| brake.releases = order)).unwrap();
+        cresset_tasks::block_in_place(|| membership.order(at, |brake| brake.releases = order)).unwrap();
     };
     receiver.respond(503);
     let running = Running::start(&hub.context, &settings);

@@ -32,7 +32,7 @@ async fn another_hubs_request_is_reported() {
     let text_ = "Seen at 198.51.100.7?".into();
     let form = MessageForm { kind, label, text: text_, ..MessageForm::default() };
     Arc::new(AlertService::new(&hub.context)).send_message(&AlertAuthor::operator(), form).await.unwrap();
-    tokio::task::block_in_place(|| cresset_hub::startup::fixture::replicate(&hub.hub.services, &peer));
+    cresset_tasks::block_in_place(|| cresset_hub::startup::fixture::replicate(&hub.hub.services, &peer));
     let body = receiver.accepted(1).await.remove(0);
     assert!(text(&body).contains("Request for information from AT"), "{body}");
     assert!(text(&body).contains("> Seen at 198[.]51[.]100[.]7?"), "{body}");

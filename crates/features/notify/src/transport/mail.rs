@@ -99,7 +99,7 @@ impl Mailer {
         };
         let mailer = self.clone();
         let recipient = recipient.to_owned();
-        let session = tokio::task::spawn_blocking(move || {
+        let session = cresset_tasks::spawn_blocking(move || {
             let mut connection = mailer.connect(&addresses, login)?;
             connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
                 Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {}", quote(&error))),

@@ -69,7 +69,7 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     bench.hub.hub.pass(8 * DAY_S);
     bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
     let extractors = [Extractor::of::<extract::ActivityExtract>()];
-    tokio::task::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
+    cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
 
     let grid = bench.contributor("Grid").await;
     let hospital = bench.contributor("Hospital").await;
@@ -84,7 +84,7 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
 
     let order =
         LocalWithdrawalRequest { uuid: uuid(1), class: Class::Error, reason: "wrong".into(), by: "test".into() };
-    tokio::task::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.objects, grid.withdrawn, bench.contributor("Hospital").await.first_reported), (0, 1, 2));
     let counted = bench.counted().await;
@@ -125,7 +125,7 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
     let alive = Arc::new(());
     let mut tally = ActivityTally::default();
     let reader = peer.access.reader(bench.viewer.clone(), OUTPUT, Arc::downgrade(&alive));
-    let counted = tokio::task::block_in_place(|| {
+    let counted = cresset_tasks::block_in_place(|| {
         tally.update(&reader, &peer).unwrap();
         tally.shed_terms(2);
         bench.hub.hub.pass(DAY_S);
@@ -153,7 +153,7 @@ async fn counts_from_extracts_equal_counts_from_objects_under_each_policy() {
         }
         rounds.push(results);
         let extractors = [Extractor::of::<extract::ActivityExtract>()];
-        tokio::task::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
+        cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
     }
     assert_eq!(rounds[0], rounds[1]);
     assert_eq!((rounds[0][0].1.len(), rounds[0][1].1.len()), (6, 7));

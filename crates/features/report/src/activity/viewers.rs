@@ -183,6 +183,6 @@ impl<T: Tally> ViewerTallies<T> {
         let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
         let read = move || work(&context.access.reader(principal, OUTPUT, alive), &context);
-        tokio::task::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }
 }

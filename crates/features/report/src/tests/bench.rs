@@ -64,12 +64,12 @@ impl Bench {
         let kev = json!({ "catalogVersion": "2024.04.01", "dateReleased": "2024-04-01T00:00:00.000Z", "count": ids.len(),
             "vulnerabilities": Vec::from_iter(ids.iter().map(entry)) });
         let import = || ExploitedListStore::new(&self.hub.context).import(kev.to_string().as_bytes(), false).map(drop);
-        tokio::task::block_in_place(import).unwrap();
+        cresset_tasks::block_in_place(import).unwrap();
     }
 
     pub(super) fn withdraw(&self, number: u8, class: Class) {
         let order = LocalWithdrawalRequest { uuid: uuid(number), class, reason: "wrong".into(), by: "test".into() };
-        tokio::task::block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
+        cresset_tasks::block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
     }
 }
 

@@ -139,7 +139,7 @@ async fn a_draft_keeps_nothing_that_was_withdrawn_or_erased() {
 
     bench.withdraw(1, Class::SourceProtection);
     assert!(!bench.bytes(drafted(ReportRequest::default())).await.contains("quoted"));
-    tokio::task::block_in_place(|| bench.reports.draft.sweep()).unwrap();
+    cresset_tasks::block_in_place(|| bench.reports.draft.sweep()).unwrap();
     assert!(!stored(&bench).contains("quoted") && !stored(&bench).contains(&id(1)), "{}", stored(&bench));
 
     let needle = SubjectValueMatcher::new("jo@port.example").unwrap();

@@ -139,7 +139,7 @@ async fn an_actor_crosses_borders_under_two_names() {
     let cluster =
         json!({ "value": "Grey Heron", "uuid": uuid(90).hyphenated(), "meta": { "synonyms": ["Marsh Stalker"] } });
     let galaxy = json!({ "name": "Threat Actor", "type": "threat-actor", "uuid": uuid(91).hyphenated(), "version": 1, "values": [cluster] });
-    tokio::task::block_in_place(|| ReferenceStore::new(&peer).import(galaxy.to_string().as_bytes(), false)).unwrap();
+    cresset_tasks::block_in_place(|| ReferenceStore::new(&peer).import(galaxy.to_string().as_bytes(), false)).unwrap();
     let campaign = campaigns().await.entries.remove(0);
     assert_eq!((&*campaign.name, campaign.spread.independent_sources), ("Grey Heron", 2));
     let selection = ActivitySelection::parse(&campaign.spread.objects.query).unwrap();

@@ -97,13 +97,13 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     publish(&peer, there, everybody()).await;
     let terms = BenignEntryOptions { by: "test".into(), reason: "ours".into(), lifetime_s: None };
     let add = || peer.publisher.benign.add(&["benign.ferry-login.net".to_owned()], false, &terms);
-    tokio::task::block_in_place(add).unwrap();
+    cresset_tasks::block_in_place(add).unwrap();
 
     let reports = reports(&peer);
     let request = ReportRequest { assessment: "Watch the grid.".into(), ..shared() };
     // The peer has the objects, but not yet the log that shows who else received them.
     assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
-    tokio::task::block_in_place(|| {
+    cresset_tasks::block_in_place(|| {
         let origin = &bench.hub.context.publisher.log;
         let entries = origin.store().logs.entries(&origin.id, 0..u64::MAX).unwrap();
         peer.publisher.log.store().logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
@@ -161,7 +161,7 @@ async fn what_policy_kept_from_other_hubs_is_not_in_a_shared_report() {
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let at = bench.hub.context.hub.now();
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the licence".into(), at };
-    tokio::task::block_in_place(|| national::adopt(&bench.hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt(&bench.hub.hub.services.policy, &proposal, &by)).unwrap();
     bench.publish(1, "Open", &["tlp:green"], vec![domain("a", &[])]).await;
     let licensed = domain("c", &["cresset:licence=\"internal-use\"", ENERGY]);
     bench.publish(2, "Partly licensed", &["tlp:green"], vec![domain("b", &[]), licensed]).await;

@@ -34,7 +34,7 @@ fn report(hub: &TestGateway, number: u8, kind: SightingKind) {
     let sighting = Sighting { uuid: own, event: id(number), attribute: id(number + 100), seen, kind };
     let principal = hub.context.accounts.snapshot().all().next().unwrap().principal();
     let stored =
-        tokio::task::block_in_place(|| hub.context.sightings.report(&principal, vec![(sighting, String::new())]));
+        cresset_tasks::block_in_place(|| hub.context.sightings.report(&principal, vec![(sighting, String::new())]));
     assert_eq!(stored.unwrap().len(), 1);
 }
 

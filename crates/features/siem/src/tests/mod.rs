@@ -53,7 +53,7 @@ async fn publish(hub: &TestGateway, event: Value) {
 fn withdraw(hub: &TestGateway, number: u8, class: Class) {
     let uuid = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
     let order = LocalWithdrawalRequest { uuid, class, reason: "a test".into(), by: "an operator".into() };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
 /// A stream that the test drives step by step. Creating another on the same hub simulates a restart.

@@ -106,7 +106,7 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
         forbid (principal, action == Action::"export", resource) when { resource.tlp == "AMBER" };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "a test".into(), at: hub.context.hub.now() };
-    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["green.example"]);
 
@@ -292,7 +292,7 @@ mod slow {
         server.engine.lock().is_away = true;
         let gateway = std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()]));
         let stop = CancellationToken::new();
-        let running = tokio::spawn(gateway.clone().run(stop.clone()));
+        let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
         let until = async |holds: fn(&cresset_gateway::TargetStatus) -> bool| {
             let wait = async {
                 while !holds(&gateway.targets()[0]) {

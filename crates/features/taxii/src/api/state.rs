@@ -62,7 +62,7 @@ impl TaxiiServerState {
                 let account = account.clone();
                 let open = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
                 // Errors are ignored here, and surface when a page reaches that document.
-                tokio::spawn(async move { read_as(&access, account, OUTPUT, open).await });
+                cresset_tasks::spawn(async move { read_as(&access, account, OUTPUT, open).await });
             }
             Ok(make(page))
         })

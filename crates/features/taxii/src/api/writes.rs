@@ -104,7 +104,7 @@ pub(super) async fn delete(State(server): Server, call: TaxiiRequest) -> Result<
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
+    cresset_tasks::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
 }
 
 fn check_writable(server: &TaxiiServerState, call: &TaxiiRequest) -> Result<(), HttpError> {

@@ -285,7 +285,7 @@ impl Poller {
             }
             writer.add(&account, &all, label)
         };
-        let receipt = tokio::task::spawn_blocking(work).await;
+        let receipt = cresset_tasks::spawn_blocking(work).await;
         let receipt = receipt.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
         state.count(&receipt.map_err(|error| PollErrorKind::PositionLost.error(quote(&error.message)))?);
         (state.added_after, state.resume) = pass.position();

@@ -8,10 +8,10 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use cresset_gateway::connector::{ConnectorFailure, retry_after};
 use cresset_gateway::outbound::{OutboundClient, OutboundResponse};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_tasks::block_in_place;
 use data_encoding::BASE64;
 use jiff::Timestamp;
 use serde_json::Value;
-use tokio::task::block_in_place;
 
 use super::config::SourceConfig;
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope};

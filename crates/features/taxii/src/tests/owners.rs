@@ -142,7 +142,7 @@ async fn another_hub_does_not_supersede_the_owners_version() {
         bench.hub.hub.pass(1);
         let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
         there.publisher.publish(Some(1_001), document, query).await.unwrap();
-        tokio::task::block_in_place(|| replicate(&there, here));
+        cresset_tasks::block_in_place(|| replicate(&there, here));
         bench.hub.hub.pass(1);
     };
     arrive(bundle(1, &green([7]))).await;

@@ -125,7 +125,7 @@ async fn a_stopped_server_is_reported_and_nothing_is_lost() {
     let source = SourceConfig { every: 1, ..source(&server, "/feed") };
     let gateway = Arc::new(TaxiiGateway::new(&bench.hub.context, &[source]));
     let stop = CancellationToken::new();
-    let running = tokio::spawn(gateway.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
     let health = || gateway.targets().remove(0);
     let outage = async {
         while health().error.is_none() {

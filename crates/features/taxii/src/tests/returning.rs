@@ -2,7 +2,7 @@
 
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest};
 use cresset_protocol::ids::ObjectUuid;
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use super::*;
 

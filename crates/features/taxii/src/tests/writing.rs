@@ -194,7 +194,7 @@ async fn what_an_operator_has_withdrawn_does_not_come_back_with_the_next_push() 
     let uuid = ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
     let order =
         LocalWithdrawalRequest { uuid, class: Class::PersonalData, reason: "a name".into(), by: "an operator".into() };
-    tokio::task::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
     let status = bench.add_as(&bench.writer, &green(1..3)).await;
     assert_eq!(column(&status["failures"], "id"), ids([1]));
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([2]));

@@ -20,8 +20,8 @@ use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, TreeSize, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_provenance::StoreError;
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
-use tokio::task::block_in_place;
 
 use super::batch::{CollectedFile, ExportCollector};
 use super::config::ExportConfig;

@@ -18,8 +18,8 @@ use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::{RosterChain, RosterFile};
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
-use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use super::KIND;

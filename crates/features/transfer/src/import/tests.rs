@@ -21,9 +21,9 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{NodeHash, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
+use cresset_tasks::block_in_place;
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::task::block_in_place;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::state::{ImportChanges, PartnerStore};
@@ -116,7 +116,7 @@ impl Sender {
             wire_version: None,
         };
         let transfers = Arc::new(TransferService::new(&hub.context, &hub.hub.services, &[config], &[]));
-        let task = tokio::spawn(transfers.clone().run(stop.clone()));
+        let task = cresset_tasks::spawn(transfers.clone().run(stop.clone()));
         Self { running: stop.drop_guard(), task, transfers, hub, folder }
     }
 

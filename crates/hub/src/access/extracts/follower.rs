@@ -10,7 +10,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::{EXTRACT_CURSORS, ExtractBytes, ExtractId};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use super::definition::Extractor;
 use super::rows::EncodedRows;

@@ -26,7 +26,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut shown = PresentedCertificate::default();
     loop {
         changes.borrow_and_update();
-        tokio::task::block_in_place(|| shown.follow(&lifecycle));
+        cresset_tasks::block_in_place(|| shown.follow(&lifecycle));
         let period = if shown.waiting_since.is_some() { PEER_LOOK_PERIOD } else { LOOK_PERIOD };
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },

@@ -12,9 +12,9 @@ use cresset_protocol::ids::{RosterVersion, SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{Endpoint, HubStatus};
 use cresset_protocol::membership::welcome::CertificateDer;
+use cresset_tasks::block_in_place;
 use data_encoding::HEXLOWER;
 use thiserror::Error;
-use tokio::task::block_in_place;
 
 use super::connection_keys::ConnectionKeys;
 use super::desk_client::{DeskClient, DeskError, DeskStatus};

@@ -37,7 +37,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut told_of = None;
     loop {
         let snapshot = changes.borrow_and_update().clone();
-        tokio::task::block_in_place(|| {
+        cresset_tasks::block_in_place(|| {
             let newest = Some(snapshot.roster.digest());
             if told_of != newest {
                 match tell(&lifecycle, &snapshot) {

@@ -47,7 +47,7 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
     let body = hub.membership.snapshot().roster.body().clone();
     alone.adopt_roster(&alone.roster_after(&body)).unwrap();
 
-    let answer = tokio::task::block_in_place(|| carry_out(hub, &request, draft)).unwrap();
+    let answer = cresset_tasks::block_in_place(|| carry_out(hub, &request, draft)).unwrap();
     assert!(answer.hold.is_some(), "{answer:?}");
     assert_eq!(answer.objects[0].quality.listed.len(), 1);
 }

@@ -129,7 +129,7 @@ impl Document {
             let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
             let planned = publisher.plan_above(&imported.document, None, &order).map_err(|error| error.message)?;
             let uuid = planned.plan.object;
-            tokio::task::block_in_place(|| publisher.release_now(planned, &order)).map_err(|error| error.message)?;
+            cresset_tasks::block_in_place(|| publisher.release_now(planned, &order)).map_err(|error| error.message)?;
             return Ok(vec![uuid]);
         }
         let query =

@@ -4,8 +4,8 @@ use cresset_interop::Formats;
 use cresset_interop::indicator::located_indicators;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
+use cresset_tasks::block_in_place;
 use serde_json::Value;
-use tokio::task::block_in_place;
 
 use super::{NAME, erase, event, find, publish, served, until};
 use crate::access::{AccessService, Extract, ExtractKind, Extractor, RowWriter, stored_layers};

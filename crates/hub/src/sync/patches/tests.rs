@@ -11,8 +11,8 @@ use cresset_protocol::membership::roster::{RosterBody, VersionRange};
 use cresset_protocol::object::patch::PatchTarget;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
+use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use super::GRACE_S;
 use crate::startup::HubServices;

@@ -7,9 +7,9 @@ use cresset_interop::Formats;
 use cresset_policy::detectors::NationalSources;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::limits::PARENTS_MAX;
+use cresset_tasks::block_in_place;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use super::{event, id, is_served, replicate, two_hubs, withdraw};
 use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal, Reader};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use super::{event, green, id, is_served, publish, withdraw};
 use crate::benign::BenignEntryOptions;

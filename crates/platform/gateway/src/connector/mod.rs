@@ -14,6 +14,7 @@ mod tests;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use cresset_tasks::JoinSetExt;
 use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -43,7 +44,7 @@ pub trait Connector: Send + 'static {
 pub async fn run<C: Connector>(connectors: Vec<(ConnectorHandle, C)>, stop: CancellationToken) {
     let mut tasks = JoinSet::new();
     for (handle, connector) in connectors.into_iter().filter(|(handle, _)| !handle.is_manual()) {
-        tasks.spawn(drive(handle, connector));
+        tasks.spawn_boxed(drive(handle, connector));
     }
     stop.cancelled().await;
     tasks.shutdown().await;

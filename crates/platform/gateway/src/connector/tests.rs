@@ -136,7 +136,7 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
     };
     let stop = CancellationToken::new();
     let manual = handle(0);
-    let running = tokio::spawn(run(vec![scripted(handle(1)), scripted(manual.clone())], stop.clone()));
+    let running = cresset_tasks::spawn(run(vec![scripted(handle(1)), scripted(manual.clone())], stop.clone()));
     let mut health = Vec::new();
     for _ in 0..5 {
         let status = reports.recv().await.unwrap();

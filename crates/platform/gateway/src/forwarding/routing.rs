@@ -85,7 +85,7 @@ impl ForwardingState {
         let response = self.writer.send(request).await?;
         if response.status().is_success() {
             // The client's next read must see its write.
-            tokio::task::block_in_place(|| self.view.catch_up());
+            cresset_tasks::block_in_place(|| self.view.catch_up());
         }
         Ok(response)
     }

@@ -69,7 +69,7 @@ impl Pair {
             reqwest::Client::builder().use_preconfigured_tls(pinned_tls(&listener.certificate).unwrap()).no_proxy();
         let direct = direct.build().unwrap().post(format!("https://{}/plain", listener.address()));
         let handle = Handle::new();
-        let serving = tokio::spawn(listener.serve(writer, handle.clone()));
+        let serving = cresset_tasks::spawn(listener.serve(writer, handle.clone()));
 
         let view = Arc::new(TestView::default());
         let writing = |status: StatusCode| {

@@ -50,7 +50,7 @@ impl WriterClient {
 
     /// Sends a request once, and streams the response.
     pub(super) async fn send(&self, mut request: Request) -> Result<Response, HttpError> {
-        let connection = tokio::task::block_in_place(|| self.connection())?;
+        let connection = cresset_tasks::block_in_place(|| self.connection())?;
         let mut headers = std::mem::take(request.headers_mut());
         HOP_BY_HOP.iter().for_each(|name| drop(headers.remove(*name)));
         connection.announcement.describe_client(&request, &mut headers);

@@ -50,7 +50,7 @@ impl ResponseLimit {
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
         if let Some(bytes) = streamed.filter(|_| !content.is_end_stream()) {
             let kept = (self.reserve(bytes, &caller)?, caller);
-            tokio::spawn(async move {
+            cresset_tasks::spawn(async move {
                 forward(content.into_data_stream(), connection, pause_max, |sent| throughput.time_for(sent)).await;
                 drop(kept);
             });
@@ -64,7 +64,7 @@ impl ResponseLimit {
         let length = content.len();
         let kept = (self.reserve(length, &caller)?, caller);
         parts.headers.insert(CONTENT_LENGTH, length.into());
-        tokio::spawn(async move {
+        cresset_tasks::spawn(async move {
             // Copied, because a slice would keep the whole body in memory.
             let chunks = content.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
             forward(stream::iter(chunks), connection, pause_max, |_| throughput.time_for(length)).await;
@@ -158,7 +158,7 @@ mod tests {
         let routes = Router::new().route("/", get(content)).with_state(shared.clone());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let server = tokio::spawn(async move { axum::serve(listener, routes).await });
+        let server = cresset_tasks::spawn(async move { axum::serve(listener, routes).await });
 
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();

@@ -48,7 +48,7 @@ impl ServerCertificate {
         loop {
             tokio::time::sleep(CHECK_PERIOD).await;
             let (this, (certificate, key)) = (self.clone(), files.clone());
-            let renewed = tokio::task::spawn_blocking(move || this.renew(&certificate, &key)).await;
+            let renewed = cresset_tasks::spawn_blocking(move || this.renew(&certificate, &key)).await;
             let problem = renewed.ok().and_then(Result::err).map(|error| match error.source() {
                 Some(cause) => format!("{error}: {cause}"),
                 None => error.to_string(),
@@ -137,7 +137,7 @@ mod tests {
         let (first, presented) = (listener.certificate.clone(), listener.presented().unwrap());
         let url = format!("https://{}/", listener.address());
         let routes = Router::new().fallback(async |ConnectInfo(from): ConnectInfo<SocketAddr>| from.to_string());
-        tokio::spawn(listener.serve(routes, Handle::new()));
+        cresset_tasks::spawn(listener.serve(routes, Handle::new()));
         let source = async |client: &Client| client.get(&url).send().await.unwrap().text().await.unwrap();
         let connected = client(&first, false);
         let before = source(&connected).await;

@@ -44,7 +44,7 @@ impl Served {
             std::future::pending::<()>()
         };
         let routes = Router::new().route("/", get(addresses)).route("/slow", get(slow));
-        tokio::spawn(listener.serve(routes, Handle::new()));
+        cresset_tasks::spawn(listener.serve(routes, Handle::new()));
         served
     }
 
@@ -94,7 +94,7 @@ async fn only_a_trusted_proxy_states_the_client() {
 #[tokio::test]
 async fn one_client_of_a_proxy_shuts_no_other_out() {
     let served = Served::start(json!({ "trusted_proxies": [PROXY], "connections_per_address": 1 }));
-    let slow = tokio::spawn(served.forward(PROXY, "192.0.2.1", "/slow").send());
+    let slow = cresset_tasks::spawn(served.forward(PROXY, "192.0.2.1", "/slow").send());
     served.slow_began.notified().await;
     for (client, expected) in [("192.0.2.1", 429), ("192.0.2.2", 200)] {
         assert_eq!(served.forward(PROXY, client, "/").send().await.unwrap().status().as_u16(), expected, "{client}");

@@ -87,7 +87,7 @@ impl KeyCache {
             }
         };
         // In a task of its own, so that a client that disconnects does not cancel the fetch for everybody.
-        if tokio::spawn(read).await.is_err() {
+        if cresset_tasks::spawn(read).await.is_err() {
             tracing::error!("the task that reads the identity provider's keys failed");
         }
     }

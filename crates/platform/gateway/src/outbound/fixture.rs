@@ -47,7 +47,7 @@ impl TestServer {
         server.stop().await;
         let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         server.address = socket.local_addr().unwrap();
-        server.task = tokio::spawn(respond_abruptly(socket, TlsAcceptor::from(server.tls.get_inner())));
+        server.task = cresset_tasks::spawn(respond_abruptly(socket, TlsAcceptor::from(server.tls.get_inner())));
         server
     }
 
@@ -110,7 +110,7 @@ impl TestServer {
 fn listen(socket: TcpListener, tls: &RustlsConfig, routes: &Router) -> JoinHandle<std::io::Result<()>> {
     socket.set_nonblocking(true).unwrap();
     let server = axum_server::from_tcp_rustls(socket, tls.clone()).unwrap();
-    tokio::spawn(server.serve(routes.clone().into_make_service()))
+    cresset_tasks::spawn(server.serve(routes.clone().into_make_service()))
 }
 
 async fn respond_abruptly(socket: tokio::net::TcpListener, tls: TlsAcceptor) -> std::io::Result<()> {

@@ -86,7 +86,7 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
         let versions = withdrawn.versions;
         Ok::<_, HttpError>(Some(Withdrawal { uuid, class, versions, hubs, undelivered, signed: withdrawn.is_signed }))
     };
-    let withdrawal = tokio::task::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
+    let withdrawal = cresset_tasks::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
     let Some(withdrawal) = withdrawal else {
         // Respond identically whether the object is absent, hidden or owned by somebody else.
         pad_latency(started).await;

@@ -103,7 +103,7 @@ impl Viewer {
             let Some((account, method)) = found else { return Ok(None) };
             Ok(Role::of(&account).map(|role| Self { account, role, method, site, session }))
         };
-        tokio::task::spawn_blocking(look_up).await?
+        cresset_tasks::spawn_blocking(look_up).await?
     }
 
     /// Runs other blocking work, which reads no content.
@@ -111,7 +111,7 @@ impl Viewer {
         &self,
         work: impl FnOnce() -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
-        tokio::task::spawn_blocking(work).await?
+        cresset_tasks::spawn_blocking(work).await?
     }
 }
 

@@ -62,7 +62,7 @@ impl Bench {
             reason: "a test".into(),
             by: "user 1".into(),
         };
-        tokio::task::block_in_place(|| self.alone.node.services.withdrawals.withdraw(&order)).unwrap();
+        cresset_tasks::block_in_place(|| self.alone.node.services.withdrawals.withdraw(&order)).unwrap();
     }
 
     async fn publish_bundle(&self, text: &str) {

@@ -94,7 +94,7 @@ async fn events_that_cannot_be_pulled_hold_up_no_push() {
     bench.publish(&event(1, "tlp:green")).await;
     let misp = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).misp;
     let stop = CancellationToken::new();
-    let running = tokio::spawn(misp.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(misp.clone().run(stop.clone()));
     let pushed = async {
         while misp.targets()[0].failing_since.is_none() || bench.content().taken.is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -71,7 +71,7 @@ async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
     let event = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
     let withdraw = |class| {
         let order = LocalWithdrawalRequest { uuid: event, class, reason: "a test".into(), by: "user 1".into() };
-        tokio::task::block_in_place(|| services.withdrawals.withdraw(&order)).unwrap();
+        cresset_tasks::block_in_place(|| services.withdrawals.withdraw(&order)).unwrap();
     };
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");

@@ -85,7 +85,7 @@ impl ListeningHub {
         let listener = Listener::open(&settings, folder.path(), "at.hub.example", now).unwrap().unwrap();
         let handle = Handle::new();
         let routes = bench.router.clone();
-        let task = tokio::spawn(listener.serve(routes, handle.clone()));
+        let task = cresset_tasks::spawn(listener.serve(routes, handle.clone()));
         let port = handle.listening().await.unwrap().port();
         let certificate = self_signed_path(folder.path());
         Self { bench, address: SocketAddr::from((HERE, port)), certificate, task, _folder: folder }
@@ -201,7 +201,7 @@ async fn a_client_that_is_refused_while_it_sends_gets_the_refusal() {
             let mut response = String::new();
             stream.read_to_string(&mut response).map(|_| response)
         };
-        let response = tokio::task::spawn_blocking(exchange).await.unwrap().unwrap();
+        let response = cresset_tasks::spawn_blocking(exchange).await.unwrap().unwrap();
         assert!(response.contains(expected), "{path}: {response}");
     }
 }

@@ -8,8 +8,8 @@ use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::replicate;
 use cresset_interop::{FileImportOptions, Formats};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use futures::future::join_all;
-use tokio::task::block_in_place;
 
 use super::canary::{assert_exports_are_clean, has_canary};
 use super::*;

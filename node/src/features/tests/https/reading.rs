@@ -56,7 +56,7 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     reader.derive(&handle, |_| Some(Derived)).unwrap().unwrap();
     let is_cached = || reader.derive::<Derived>(&handle, |_| None).unwrap().is_some();
     assert!(is_cached());
-    let task = tokio::spawn(access.clone().evict_removed());
+    let task = cresset_tasks::spawn(access.clone().evict_removed());
     bench.alone.node.services.store.objects.erase_object(&handle.object).unwrap();
     let evicted = async {
         while is_cached() {

@@ -98,7 +98,7 @@ impl Bench {
     fn withdraw(&self, event: &str) {
         let uuid = ObjectUuid::parse_hyphenated(event).unwrap();
         let order = LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a test".into(), by: "user 1".into() };
-        tokio::task::block_in_place(|| self.alone.node.services.withdrawals.withdraw(&order)).unwrap();
+        cresset_tasks::block_in_place(|| self.alone.node.services.withdrawals.withdraw(&order)).unwrap();
     }
 
     /// Pushes a version as MISP does, `seconds` after the first.

@@ -79,7 +79,7 @@ async fn indicators_of_other_formats_are_found_and_read_until_they_are_withdrawn
     let uuid = ObjectUuid::parse_hyphenated(UUID).unwrap();
     let order =
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a test".to_owned(), by: "operator".to_owned() };
-    tokio::task::block_in_place(|| context.withdrawals.withdraw(&order)).unwrap();
+    cresset_tasks::block_in_place(|| context.withdrawals.withdraw(&order)).unwrap();
     assert_eq!(hub.get(&key, &view).await.status, 404);
     assert_eq!(found(&hub, &key, json!({ "value": "198.51.100.73" })).await.len(), 0);
 }
@@ -93,7 +93,7 @@ async fn the_index_lists_other_formats_from_their_extracts() {
     let mut bundle: Value = serde_json::from_str(BUNDLE).unwrap();
     bundle["objects"].as_array_mut().unwrap().retain(|object| !object.to_string().contains("red-canary"));
     hub.publish(STIX_MEDIA_TYPE, bundle.to_string()).await;
-    tokio::task::block_in_place(|| context.access.update_extracts(&gateway.extracts())).unwrap();
+    cresset_tasks::block_in_place(|| context.access.update_extracts(&gateway.extracts())).unwrap();
 
     let catalog = &hub.hub.services.catalog;
     let before = settled_counters(catalog).await;

@@ -28,9 +28,9 @@ use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion, Unix
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view;
+use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::task::block_in_place;
 
 use super::ExportConfig;
 use super::job::ExportJob;

@@ -399,7 +399,9 @@ mod slow {
         let cause = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
         let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
         let recall =
-            tokio::spawn(async move { recaller.publish(Some(1_001), bundle.to_string().into_bytes(), query).await });
+            cresset_tasks::spawn(
+                async move { recaller.publish(Some(1_001), bundle.to_string().into_bytes(), query).await },
+            );
         hubs.until(|_| catalog.current(&cause).unwrap().live().is_some()).await;
         settled_counters(&catalog).await;
 

@@ -13,8 +13,8 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::objects::ObjectRecord;
+use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use crate::catalog::Query;
 use crate::config::HubConfig;

@@ -12,8 +12,8 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::catalog::ExtractId;
+use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use crate::accounts::AccountKind;
 use crate::fixture::{TestGateway, TestPermission};

@@ -156,7 +156,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
         forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     assert!(assistant.refreshed().get(&OBJECT).unwrap().is_none());
     assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE)), [ATTACKER, GRID, BANK]);
 }

@@ -152,7 +152,7 @@ async fn keys_are_fetched_through_the_proxy() {
     };
     // The proxy opens one tunnel, always to the mock provider.
     let (connected, mut requested) = tokio::sync::oneshot::channel();
-    let tunnel = tokio::spawn(async move {
+    let tunnel = cresset_tasks::spawn(async move {
         let mut client = BufReader::new(proxy.accept().await.unwrap().0);
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {

@@ -1,6 +1,6 @@
 //! Servers that skip versions, or fetch one and fail to store it.
 
-use tokio::task::block_in_place;
+use cresset_tasks::block_in_place;
 
 use super::*;
 

@@ -1,7 +1,12 @@
-//! The Public Suffix List.
+//! The Public Suffix List. This crate is internal to `cresset-interop`.
+//!
+//! The list is a large generated function. In a crate of its own, it is not optimised for tests, and not compiled again when a
+//! format changes.
+
+#![warn(missing_docs)]
 
 /// Use this instead of `psl::List`, which is generic code that would be compiled again, whole, for every caller.
-pub(crate) struct PublicSuffixes;
+pub struct PublicSuffixes;
 
 impl psl::Psl for PublicSuffixes {
     fn find<'a, T: Iterator<Item = &'a [u8]>>(&self, mut labels: T) -> psl::Info {

@@ -1,0 +1,12 @@
+//! Tokio's ways to start work, compiled once for all callers. This crate is internal to the node.
+//!
+//! Tokio's functions are generic over the closure or future, so each call site compiles the whole task machinery again. These
+//! erase that type first, and otherwise behave as Tokio's do.
+
+#![warn(missing_docs)]
+
+mod blocking;
+mod boxed;
+
+pub use blocking::{BlockingTask, block_in_place, spawn_blocking};
+pub use boxed::{JoinSetExt, spawn};
