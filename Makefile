@@ -1,41 +1,39 @@
-# Cresset: `make demo` shows the main job, `make test` runs the tests. Both set the machine up first (Debian 12).
+# Cresset: `make demo` shows the main job, `make test` runs the tests. Both set the machine up first (Debian 12 or 13).
 SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/cresset/target
-export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 
 # Two profiles (.ci/README.md): a quick one for the demo and the tests, and the optimised one for packages and benchmarks.
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/debug
 OPTIMISED_BIN := $(CARGO_TARGET_DIR)/release
-CARGO_QUICK := . .ci/env.bash && cargo
-CARGO_OPTIMISED := env -u ROCKSDB_LIB_DIR -u JEMALLOC_OVERRIDE -u AWS_LC_SYS_NO_JITTER_ENTROPY cargo
 WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
 
-setup: ## system packages, the Rust version check and, with micromamba, a prebuilt RocksDB
+setup: ## system packages, prebuilt libraries and the settings for plain Cargo; INCREMENTAL=yes makes rebuilds quicker
 	@./.ci/setup
 	@./.ci/prebuilt install rocksdb
 	@./.ci/prebuilt install jemalloc
+	@./.ci/cargo/configure $(INCREMENTAL)
 
-# With tests: one feature set for demo, test and CI, so that nothing is compiled twice. Benches are left to clippy and `make bench`.
+# Benches are left to clippy and `make bench`.
 build: setup ## all programs and tests
-	$(CARGO_QUICK) build --locked --bins --tests
+	cargo build --locked --bins --tests
 
 softtoken: setup ## the PKCS#11 software token for demonstrations and tests
 	@./.ci/prebuilt install openssl
 	@testnet/softtoken/build.sh >/dev/null
 
-# One small test target keeps the dependencies' features as `build` has them, so that `make test` reuses all of this.
 programs: setup ## the four programs, without the tests
-	$(CARGO_QUICK) build --locked --bins --test releases
+	cargo build --locked --bins
 
+# Naming the packages leaves out the features that only tests need.
 optimised: setup ## the four programs as they are shipped
-	$(CARGO_OPTIMISED) build --release --locked --bins
+	cargo build --release --locked --bins -p cresset-node -p cresset-pki -p cresset-audit -p cresset-testnet
 
 demo: ## three national hubs share an event, crash, recover and are audited
 	@echo "[1/2] Building the programs. A first build takes 15 to 25 minutes on two cores, and longer without micromamba."
@@ -67,23 +65,18 @@ test-image: package ## builds the container image on a fresh Debian 12, and runs
 	@./.ci/setup buildah runc debootstrap iproute2 jq python3-yaml curl
 	deploy/container/test-image
 
-# What the tests call: a mail server, GnuPG and curl.
-TEST_PACKAGES := python3-aiosmtpd gpg gpg-agent curl
-# The slower tests add a database, a proxy, a browser and the tools that simulate power cuts.
-SYSTEM_TEST_PACKAGES := $(TEST_PACKAGES) postgresql squid chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
-  $$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
+# The Debian packages that the named jobs of CI need.
+packages_of = $$(. .ci/jobs.bash && for job in $(1); do echo "$${job_packages[$$job]}"; done)
 
 test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tests of one crate, T=TEXT those so named
-	@./.ci/setup $(TEST_PACKAGES)
+	@./.ci/setup $(call packages_of,test)
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
 
-test-system: build softtoken ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/setup $(SYSTEM_TEST_PACKAGES)
-	@./.ci/suricata
-	@$(WITH_TOKEN) ./.ci/test-system
+test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
+	@./.ci/run-jobs tooling slow-tests console torture simulator short-scenarios canaries oracle scenarios
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
-	@./.ci/setup $(SYSTEM_TEST_PACKAGES)
+	@./.ci/setup $(call packages_of,long-scenarios console torture)
 	@$(WITH_TOKEN) ./.ci/test-long
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI), nginx
@@ -102,16 +95,19 @@ oracle: programs ## OpenSSL 3.5 or newer checks a hub's TLS handshakes, signatur
 	@./.ci/prebuilt install openssl
 	@./.ci/oracle
 
-lint: setup ## formatting, clippy, shellcheck, ruff and mypy
-	cargo fmt --all --check
-	$(CARGO_QUICK) clippy --locked --all-targets -- -D warnings
-	./.ci/lint-scripts
+lint: setup ## rustfmt, shellcheck, ruff, mypy, eslint, tsc and actionlint, then clippy
+	@./.ci/setup $(call packages_of,lint)
+	@./.ci/lint
+	@$(MAKE) --no-print-directory clippy
+
+clippy: setup ## clippy on all targets; warnings are errors
+	cargo clippy --locked --all-targets -- -D warnings
 
 fuzz-check: setup ## the fuzz targets still compile; FUZZ=--all-features includes hello, frames and bundle
-	$(CARGO_QUICK) check --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml $(FUZZ)
+	cargo check --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml $(FUZZ)
 
 docs: setup ## API documentation, warnings are errors
-	export RUSTDOCFLAGS="-D warnings"; $(CARGO_QUICK) doc --no-deps --quiet
+	export RUSTDOCFLAGS="-D warnings"; cargo doc --no-deps --quiet
 
 deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny
@@ -131,9 +127,9 @@ bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="-
 	@$(WITH_OPTIMISED) ./.ci/bench-postgres $(LOAD)
 
 bench-micro: setup ## single components, with criterion
-	$(WITH_OPTIMISED) $(CARGO_OPTIMISED) bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
+	$(WITH_OPTIMISED) cargo bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
 
 bench-large: setup ## growth of the store up to ten million leaves, and the audit of one million (minutes, and 8 GiB of disk)
-	CRESSET_BENCH_LARGE=1 $(CARGO_OPTIMISED) bench --bench growth --bench scale
+	CRESSET_BENCH_LARGE=1 cargo bench --bench growth --bench scale
 
 include deploy/package/release.mk

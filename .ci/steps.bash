@@ -61,11 +61,6 @@ wait_for_steps() {
   beside=()
 }
 
-# turn COUNT: which of COUNT entries this commit runs. The same commit gets the same one, so that a failure can be repeated.
-turn() {
-  echo $((${CRESSET_TURN:-$(git rev-list --count HEAD 2>/dev/null || echo 0)} % $1))
-}
-
 # Ends the script with a table of its steps. The outermost script also lists the skips.
 finish() {
   wait_for_steps

@@ -1,0 +1,78 @@
+"""The selection of jobs, and the runner on a table of stubs."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+CI = Path(__file__).resolve().parent.parent
+STUB_JOBS = """
+job_names=()
+job late   hubs   always "" "echo ran late"
+job broken hubs   1      "" "false"
+job early  source always "" "echo ran early"
+"""
+
+
+def run(script, *arguments, **variables):
+    environment = {"PATH": os.environ["PATH"], "HOME": os.environ["HOME"]} | variables
+    return subprocess.run([script, *arguments], env=environment, capture_output=True, text=True, check=False)
+
+
+class Rotation(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.plans = [set(run(CI / "run", "--plan", CRESSET_TURN=str(turn)).stdout.split()) for turn in range(56)]
+
+    def test_every_job_has_a_turn(self):
+        self.assertEqual(set.union(*self.plans), set(run(CI / "run", "--list").stdout.split()))
+
+    def test_the_essential_jobs_never_rotate(self):
+        essential = {"lint", "clippy", "deny", "test", "slow-tests", "postgres-store", "canaries", "guides"}
+        self.assertLessEqual(essential, set.intersection(*self.plans))
+
+    def test_every_long_scenario_has_a_turn_in_which_its_job_runs(self):
+        def scenarios(turn):
+            output = run(CI / "scenarios", "long", CRESSET_TURN=str(turn), CRESSET_BIN="/nonexistent").stdout
+            return {line for line in output.splitlines() if line.startswith("== scenario") and "FAILED" not in line}
+
+        reached = [scenarios(turn) for turn, plan in enumerate(self.plans) if "long-scenarios" in plan]
+        self.assertEqual({len(one) for one in reached}, {1})
+        self.assertEqual(set.union(*reached), scenarios("all"))
+
+
+class Runner(unittest.TestCase):
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(CI, self.root / ".ci")
+        with (self.root / ".ci/jobs.bash").open("a") as table:
+            table.write(STUB_JOBS)
+
+        (self.root / "Makefile").write_text("setup programs softtoken:\n\t@true\n")
+        (self.root / "testnet/softtoken").mkdir(parents=True)
+        for stub in (".ci/setup", "testnet/softtoken/build.sh"):
+            (self.root / stub).write_text("#!/bin/sh\n")
+            (self.root / stub).chmod(0o755)
+        self.script = self.root / ".ci/run"
+
+    def test_a_run_keeps_the_order_of_stages_and_names_what_it_left_out(self):
+        done = run(self.script, CRESSET_TURN="0")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertRegex(done.stdout, r"(?s)ran early.*== build.*ran late.*jobs left out: broken\n")
+
+    def test_a_job_that_fails_in_the_background_fails_the_run(self):
+        done = run(self.script, "--all")
+        self.assertEqual(done.returncode, 1)
+        self.assertRegex(done.stdout, r"(?s)ran late.*jobs left out: none.*failed: broken\n")
+
+    def test_a_failed_build_fails_the_run_before_any_hub_starts(self):
+        (self.root / "Makefile").write_text("setup:\n\t@true\n")
+        done = run(self.script, "late")
+        self.assertEqual(done.returncode, 1)
+        self.assertNotIn("ran late", done.stdout)
+
+    def test_a_mistyped_job_or_turn_runs_nothing(self):
+        for done in (run(self.script, "early", "erly"), run(self.script, CRESSET_TURN="first")):
+            self.assertEqual((done.returncode, done.stdout), (2, ""))
