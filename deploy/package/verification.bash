@@ -15,9 +15,12 @@ manual_block() { # NAME: the code block with the marker `release=NAME`
 
 # Without -e, as in the reader's shell: the block itself must stop at a bad signature.
 run_block() { # NAME DIRECTORY
-  local commands
+  local commands path=$PATH
   commands=$(manual_block "$1") || exit
-  (cd "$2" && PATH=$work/bin:$PATH bash -c "$commands")
+
+  # The block for Debian 12 must work with the system's own OpenSSL.
+  [[ $1 != *-openssl ]] || path=$work/bin:$PATH
+  (cd "$2" && PATH=$path bash -c "$commands")
 }
 
 # Sets `verifiers` to the manual's blocks that can run here.
