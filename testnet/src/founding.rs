@@ -412,6 +412,11 @@ pub(crate) fn roster_file(topology: &Topology, version: u64) -> PathBuf {
     topology.root.join(format!("roster-{version}.cbor"))
 }
 
+/// The last version that has a [`roster_file`].
+pub(crate) fn newest_roster(topology: &Topology) -> Result<u64> {
+    (1..).take_while(|version| roster_file(topology, *version).exists()).last().context("there is no roster file")
+}
+
 /// The id of the new group, from the changes that `roster next` names.
 fn group_id(written: &Output) -> Result<String> {
     #[derive(Deserialize)]

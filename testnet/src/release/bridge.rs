@@ -32,6 +32,8 @@ pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, roo
     west.hub(MEMBER).run(&["transfer", "key", "--out", &key.to_string_lossy()], &[0])?;
     consortium::add_account(partner, BRIDGE_ACCOUNT, "--kind organisation")?;
     consortium::send_to(partner, west.name, BRIDGE_ACCOUNT, &key, &root.join(INCOMING))?;
+    // This continues the section that was just written.
+    partner.site.append_config("wire_version = 3")?;
     north.reconfigure(MEMBER)
 }
 

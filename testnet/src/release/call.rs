@@ -1,27 +1,32 @@
 //! The calls that a transcript can hold; `testnet/releases/README.md` lists them.
 
+use std::io::Write;
 use std::os::unix::net::UnixStream;
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::http::{Session, connect, exchange, https};
 use super::transcript::Facts;
 use super::workspace::Workspace;
-use super::{facts, lake};
+use super::{facts, files, lake};
 use crate::process::{output, run as run_program};
 
 /// Prefix for calls whose response depends on background work.
 pub(super) const EVENTUALLY: &str = "eventually ";
 /// How long such a call is repeated.
 pub(super) const DEADLINE: Duration = Duration::from_secs(90);
+/// More questions than one command of a key holder asks.
+const CONFIRMATIONS: usize = 8;
 
 /// Runs one call, and returns the facts extracted from its response.
 pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
     let line = line.trim_start_matches(EVENTUALLY);
     let substitute = |line: String, (name, value): (&String, &String)| line.replace(&format!("{{{name}}}"), value);
     let line = workspace.frozen.variables.iter().fold(line.to_owned(), substitute);
+    let line = line.replace("{https}", &format!("https://127.0.0.1:{}", workspace.site.national_port));
     let (call, pinned) = line.split_once(" => ").unwrap_or((&line, ""));
     let words: Vec<&str> = call.split_whitespace().collect();
     let pinned: Vec<&str> = pinned.split_whitespace().collect();
@@ -30,8 +35,9 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
         ["start"] => workspace.start(false).map(nothing),
         ["start", "signing"] => workspace.start(true).map(nothing),
         ["stop"] => workspace.stop().map(nothing),
-        ["remove", directory] => Ok(std::fs::remove_dir_all(workspace.root.join(directory)).map(nothing)?),
-        ["move", from, to] => Ok(std::fs::rename(workspace.root.join(from), workspace.root.join(to)).map(nothing)?),
+        ["configure", file] => {
+            workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(nothing)
+        }
         ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(nothing),
         ["lake", directory] => lake::facts(&workspace.root.join(directory), &pinned),
         ["seen", target] => Ok(facts::of_json(&workspace.partners()?.seen(target), &pinned)),
@@ -56,6 +62,7 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             let response = exchange(connect(workspace.site.metrics_port)?, "GET /metrics", "", "")?;
             Ok(facts::of_metrics(&response.body))
         }
+        ["metrics", file] => Ok(facts::of_metrics(&std::fs::read_to_string(workspace.root.join(file))?)),
         ["route", path] => {
             // No route accepts TRACE, so it has no effect and the response lists the allowed methods.
             let response = exchange(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
@@ -84,17 +91,32 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             if *program == "cresset" && !arguments.contains(&"--config") {
                 command.arg("--config").arg(workspace.site.config());
             }
-            let ended = output(&mut command)?;
-            if !ended.status.success() {
-                // Some calls are expected to fail. Print the error in case this one is not.
-                eprint!("{call}: {}\n{}", ended.status, String::from_utf8_lossy(&ended.stderr));
-            }
-            let mut facts = facts::of_json_text(&ended.stdout, &pinned);
-            facts.insert(format!("exit {}", ended.status.code().unwrap_or(-1)));
-            Ok(facts)
+            facts_of_command(&mut command, call, &pinned)
         }
-        _ => bail!("unknown call"),
+        ["in", directory, "cresset-pki", arguments @ ..] => {
+            let (answers, mut person) = std::io::pipe()?;
+            person.write_all("yes\n".repeat(CONFIRMATIONS).as_bytes())?;
+            drop(person);
+
+            let mut command = workspace.command("cresset-pki");
+            command.args(arguments).arg("--json").current_dir(workspace.root.join(directory)).stdin(answers);
+            facts_of_command(&mut command, call, &pinned)
+        }
+        other => files::change(&workspace.root, other).map(nothing),
     }
+}
+
+/// Runs a command, and returns its exit code and the fields of its JSON answer.
+fn facts_of_command(command: &mut Command, call: &str, pinned: &[&str]) -> Result<Facts> {
+    let ended = output(command)?;
+    if !ended.status.success() {
+        // Some calls are expected to fail. Print the error in case this one is not.
+        eprint!("{call}: {}\n{}", ended.status, String::from_utf8_lossy(&ended.stderr));
+    }
+
+    let mut facts = facts::of_json_text(&ended.stdout, pinned);
+    facts.insert(format!("exit {}", ended.status.code().unwrap_or(-1)));
+    Ok(facts)
 }
 
 /// The facts of a command's help and of all its subcommands.

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::http::https;
 use super::partners::{MockConnectorServers, ROOT_PLACEHOLDER};
-use super::workspace::{ARCHIVE, FrozenReleaseManifest, MANIFEST, OFFICERS, Workspace, replace_in_toml};
-use super::{bridge, history};
+use super::workspace::{ARCHIVE, FrozenReleaseManifest, MANIFEST, OFFICERS, Workspace, replace_in_settings};
+use super::{bridge, history, increments, large};
 use crate::consortium::{self, Consortium};
 use crate::founding::{self, GroupPlan};
 use crate::hub::Hub;
@@ -26,6 +26,7 @@ use crate::{audit, fixture};
 
 const AUSTRIA: usize = 0;
 const LUXEMBOURG: usize = 1;
+const ESTONIA: usize = 2;
 const GROUP: GroupPlan<'_> = GroupPlan { name: "Beacon", members: &["AT", "LU"] };
 /// Receipts and opening backups are written every ten minutes; the clock skips one such slot.
 const SLOT_SECONDS: i64 = 610;
@@ -67,6 +68,7 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
     let inputs = root.join("inputs");
     copy_samples(&recipe.join("../../samples"), &inputs)?;
+    large::write_events(&inputs)?;
     let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
     std::fs::copy(authority.root(), root.join("time-stamp-authority.pem"))?;
 
@@ -90,6 +92,7 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
     let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
     story.step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
+    increments::export_next(&mut network, AUSTRIA, root, "watched")?;
     let until = story.step("Export the bundles", || {
         let published = network.hub(AUSTRIA).status()?.size;
         clock.set_to(clock.now()? + SLOT_SECONDS)?;
@@ -109,14 +112,20 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
         }
         Ok(until)
     })?;
+    increments::export_next(&mut network, AUSTRIA, root, "unwatched")?;
+
     ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
     network.hub(AUSTRIA).backup(Path::new(BACKUP))?;
     run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
     // Writes after the backup stay in the database's write-ahead log.
     network.hub(AUSTRIA).publish(&fixture::write_small(&inputs, "after-backup")?.1, &[])?;
+    // What Estonia misses now, it must read with a later release.
+    network.stop(ESTONIA)?;
+    story
+        .step("Go on after the backup", || history::run(&mut workspace, &sites, &recipe.join("after-backup.calls")))?;
     network.stop_all()?;
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
-    founding::revoke(&programs, &topology, &founded.consortium, 2, "EE")?;
+    founding::revoke(&programs, &topology, &founded.consortium, founding::newest_roster(&topology)?, "EE")?;
 
     workspace
         .frozen
@@ -175,7 +184,7 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
     std::fs::write(input("layers.json"), fixture::layers(group)?.to_string())?;
     luxembourg.publish(Path::new(&input("layers.json")), &["--to", "AT", "--group", GROUP.name])?;
     luxembourg.publish(&fixture::write_small(inputs, "received")?.1, &[])?;
-    network.hub(2).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
+    network.hub(ESTONIA).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
     for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp", "imported"] {
         fixture::write_small(inputs, name)?;
     }
@@ -212,7 +221,7 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
 
 fn pack(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
-    replace_in_toml(root, &path, ROOT_PLACEHOLDER)?;
+    replace_in_settings(root, &path, ROOT_PLACEHOLDER)?;
     // Search for the scratch path, also in hexadecimal, which is how database dumps store bytes.
     let scratch = root.parent().unwrap_or(root).to_string_lossy();
     let spellings = [HEXLOWER.encode(scratch.as_bytes()), scratch.into_owned()];
@@ -228,5 +237,6 @@ fn pack(root: &Path, archive: &Path) -> Result<()> {
     }
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cJf"]).arg(archive).arg(".");
-    run(tar.current_dir(root), &[0]).map(drop)
+    // The largest dictionary spans the whole archive, so each leaf and roster is stored once.
+    run(tar.env("XZ_OPT", "-9").current_dir(root), &[0]).map(drop)
 }

@@ -1,4 +1,4 @@
-//! Runs `recipe/history.calls`: the calls that fill the hubs of a release before they are frozen.
+//! Runs `history.calls` and `after-backup.calls`: the calls that fill the hubs of a release before they are frozen.
 
 use std::path::Path;
 

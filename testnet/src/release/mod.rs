@@ -6,10 +6,13 @@
 mod bridge;
 mod call;
 mod facts;
+mod files;
 mod freeze;
 mod history;
 mod http;
+mod increments;
 mod lake;
+mod large;
 mod partners;
 mod postgres;
 mod transcript;

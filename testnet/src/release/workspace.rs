@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::http::Session;
+use super::increments;
 use super::partners::{self, MockConnectorServers, ROOT_PLACEHOLDER};
 use super::postgres::Server;
 use crate::eventually::eventually;
@@ -57,7 +58,7 @@ impl UnpackedRelease {
         std::fs::create_dir_all(root)?;
         let archive = archive_in(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
         run(Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root), &[0])?;
-        replace_in_toml(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
+        replace_in_settings(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
         let frozen: FrozenReleaseManifest = serde_json::from_slice(&std::fs::read(root.join(MANIFEST))?)?;
         let clock = ShiftedClock::create(root)?.for_all_programs();
         clock.set_to(frozen.time)?;
@@ -85,6 +86,11 @@ impl UnpackedRelease {
             std::fs::write(site.config(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
         }
         Ok(Self { topology, programs, frozen })
+    }
+
+    /// What `{name}` stands for in calls, if the release has that variable.
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        self.frozen.variables.get(name).map(String::as_str)
     }
 }
 
@@ -194,10 +200,10 @@ pub(super) fn archive_in(release: &Path) -> Option<PathBuf> {
     [ARCHIVE, GZIP_ARCHIVE].into_iter().map(|name| release.join(name)).find(|archive| archive.exists())
 }
 
-/// Replaces a text in every TOML file below a directory.
-pub(super) fn replace_in_toml(root: &Path, from: &str, to: &str) -> Result<()> {
+/// Replaces a text in the files below a directory that hold absolute paths: TOML files, and the audit export's position.
+pub(super) fn replace_in_settings(root: &Path, from: &str, to: &str) -> Result<()> {
     for file in crate::audit::files_below(root)? {
-        if file.extension().is_some_and(|extension| extension == "toml") {
+        if file.extension().is_some_and(|extension| extension == "toml") || file.ends_with(increments::POSITION) {
             std::fs::write(&file, std::fs::read_to_string(&file)?.replace(from, to))?;
         }
     }

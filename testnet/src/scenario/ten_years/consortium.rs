@@ -9,7 +9,7 @@ use cresset_test_support::ports;
 use serde_json::Value;
 
 use super::people::{Person, Work};
-use crate::founding::{change_roster, roster_file};
+use crate::founding::{change_roster, newest_roster};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{Daemon, DaemonLifetime, Programs};
@@ -93,8 +93,7 @@ impl<'a> Consortium<'a> {
                 .iter()
                 .map(|site| format!("--endpoints={}=127.0.0.1:{}@{NETWORK}", site.country, site.port)),
         );
-        let archived = (1..).take_while(|version| roster_file(topology, *version).exists()).last();
-        let roster_version = archived.context("the archive has no roster")? + 1;
+        let roster_version = newest_roster(topology)? + 1;
         // This uses the commands of the old release: `roster next`, `sign` and `assemble`.
         let roster = change_roster(
             programs,

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
+use super::DEADLINE;
 use crate::crash::{self, AcknowledgedPublishes};
-use crate::founding::{change_roster, roster_file};
+use crate::founding::{change_roster, newest_roster};
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::release::{PARTNER_ROSTER, UnpackedRelease};
@@ -17,16 +18,27 @@ use crate::{audit, fixture};
 const PUBLISHERS_MAX: usize = 2;
 /// Hubs confirm each other's logs within a minute; the clock skips it.
 const CONFIRMATION_SECONDS: i64 = 61;
+/// The variable with a value that the release sent in a patch while one hub was stopped.
+const MISSED_VALUE: &str = "missed-value";
 
 /// Unpacks the release into `root`, and runs every hub whose data it holds.
 pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
-    let UnpackedRelease { topology, programs, .. } = UnpackedRelease::create(current, release, root)?;
+    let unpacked = UnpackedRelease::create(current, release, root)?;
+    let missed = unpacked.variable(MISSED_VALUE).map(str::to_owned);
+    let UnpackedRelease { topology, programs, .. } = unpacked;
     let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     let stored = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
     let roster = list_new_endpoints(&programs, &topology, consortium)?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
     network.wait_until_connected()?;
+
+    if let Some(value) = missed {
+        for n in network.running() {
+            network.wait(n, &value, DEADLINE, |hub| Ok((hub.search(&value)? > 0).then_some(())))?;
+        }
+        story.say("The update that one hub had missed is at every hub.");
+    }
 
     for n in 0..topology.hubs.len().min(PUBLISHERS_MAX) {
         let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
@@ -67,8 +79,7 @@ pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, ro
 
 /// The archived officers sign a roster with the hubs' ports on this machine; returns its file.
 fn list_new_endpoints(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
-    let archived = (1..).take_while(|version| roster_file(topology, *version).exists()).last();
-    let version = archived.context("the archive has no roster")? + 1;
+    let version = newest_roster(topology)? + 1;
     let endpoints = Vec::from_iter(
         topology
             .hubs
