@@ -46,7 +46,7 @@ both_verifiers="CRESSET_VERIFIER_PYTHON=\$PWD/.ci/verifier-python"
 
 job lint            source   always "$npm"                  "./.ci/lint"
 job deny            source   always ""                      "./.ci/deny"
-job tooling         source   always ""                      "./.ci/test-tooling"
+job tooling         source   always "python3-markdown-it"   "./.ci/test-tooling"
 job test            tests    always "$clients"              "make --no-print-directory test"
 job slow-tests      tests    always "$servers"              "./.ci/test-slow"
 job postgres-store  tests    always "postgresql"            "./.ci/test-postgres"
