@@ -5,6 +5,8 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/cresset/target
 # Two profiles (.ci/README.md): a quick one for the demo and the tests, and the optimised one for packages and benchmarks.
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/debug
 OPTIMISED_BIN := $(CARGO_TARGET_DIR)/release
+# The profile chooses the libraries (.ci/cargo/build-script), whatever the shell has set.
+unexport ROCKSDB_LIB_DIR JEMALLOC_OVERRIDE AWS_LC_SYS_NO_JITTER_ENTROPY
 WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 

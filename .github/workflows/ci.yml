@@ -51,10 +51,14 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The history selects what rotates, and holds the last release.
+          # The history holds the last release.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # Debian 12's Node.js is too old for the browser tests.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
       - uses: actions/cache@v5
         with:
           # The build refers to the prebuilt libraries, so both are restored together.

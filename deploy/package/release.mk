@@ -15,7 +15,8 @@ site-tools:
 site: site-tools ## the manual with search, for offline use, in dist/site/
 	@deploy/package/site/build.py "$(SITE)"
 
-package: site-tools $(BUILD_UNLESS_GIVEN) ## Debian packages, a tarball and SBOMs in dist/, unsigned
+package: site-tools $(BUILD_UNLESS_GIVEN) ## Debian packages, a tarball and SBOMs in dist/, unsigned; earlier packages move to dist/earlier/
+	@for file in "$(DIST)"/cresset*.deb; do [ ! -e "$$file" ] || { mkdir -p "$(DIST)/earlier" && mv "$$file" "$(DIST)/earlier/"; } || exit; done
 	deploy/package/build "$(BIN)" "$(DIST)"
 
 install: $(BUILD_UNLESS_GIVEN) ## install below PREFIX (default /usr/local)

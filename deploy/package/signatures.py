@@ -17,6 +17,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, mldsa
 
+CHECKOUT = Path(__file__).resolve().parents[2]
 MANUAL = "see docs/contributing/release.md"
 
 
@@ -72,6 +73,8 @@ def private_key(keys: Path, algorithm: Algorithm) -> Any:
 
 
 def generate(keys: Path) -> None:
+    if keys.resolve().is_relative_to(CHECKOUT):
+        sys.exit(f"error: {keys.resolve()} is inside the checkout, where keys could be committed; name a directory outside it")
     if keys.exists() and any(keys.iterdir()):
         sys.exit(f"error: {keys} is not empty; name a new directory, so that no key is replaced")
 

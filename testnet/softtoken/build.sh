@@ -8,7 +8,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
-target=${CARGO_TARGET_DIR:-$root/target}
+target=${CARGO_TARGET_DIR:-$HOME/.cache/cresset/target}
 case $target in /*) ;; *) target=$root/$target ;; esac
 
 # Of the lock file only what ends up in the module and may change its behaviour: hashing all of it would rebuild OpenSSL
