@@ -51,8 +51,8 @@ class Runner(unittest.TestCase):
             table.write(STUB_JOBS)
 
         (self.root / "Makefile").write_text("setup programs softtoken:\n\t@true\n")
-        (self.root / "testnet/softtoken").mkdir(parents=True)
-        for stub in (".ci/setup", "testnet/softtoken/build.sh"):
+        for stub in (".ci/setup", ".ci/source-times", "testnet/cluster/tokens", "testnet/softtoken/build.sh"):
+            (self.root / stub).parent.mkdir(parents=True, exist_ok=True)
             (self.root / stub).write_text("#!/bin/sh\n")
             (self.root / stub).chmod(0o755)
         self.script = self.root / ".ci/run"
