@@ -1,12 +1,15 @@
 //! Makes a hub write the incremental audit bundles that `cresset-audit watch` reads.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Result;
 
-use super::call::DEADLINE;
 use super::partners::ROOT_PLACEHOLDER;
 use crate::network::Network;
+
+/// How long a hub may take to export a scheduled bundle.
+const EXPORT_DEADLINE: Duration = Duration::from_secs(90);
 
 /// The section of the hub's configuration, and the directory that it names.
 const SECTION: &str = "inputs/audit-export.toml";
@@ -26,7 +29,7 @@ pub(super) fn export_next(network: &mut Network<'_>, n: usize, root: &Path, to: 
     network.stop(n)?;
     site.append_config(&section.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()))?;
     network.restart(n)?;
-    network.wait(n, "a scheduled bundle", DEADLINE, |_| Ok((position() != before).then_some(())))?;
+    network.wait(n, "a scheduled bundle", EXPORT_DEADLINE, |_| Ok((position() != before).then_some(())))?;
     network.stop(n)?;
     std::fs::rename(root.join(DIRECTORY), root.join(to))?;
 

@@ -1,10 +1,10 @@
 //! Runs a frozen release's hubs with the current programs. They must connect, publish and pass a full audit.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::DEADLINE;
 use crate::crash::{self, AcknowledgedPublishes};
 use crate::founding::{change_roster, newest_roster};
 use crate::network::Network;
@@ -13,6 +13,9 @@ use crate::release::{PARTNER_ROSTER, UnpackedRelease};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture};
+
+/// How long a hub may take to get an update that it missed.
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(120);
 
 /// Only two hubs publish, because the first hub's archived policy holds everything from the third for review.
 const PUBLISHERS_MAX: usize = 2;
@@ -35,7 +38,7 @@ pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, ro
 
     if let Some(value) = missed {
         for n in network.running() {
-            network.wait(n, &value, DEADLINE, |hub| Ok((hub.search(&value)? > 0).then_some(())))?;
+            network.wait(n, &value, CATCH_UP_DEADLINE, |hub| Ok((hub.search(&value)? > 0).then_some(())))?;
         }
         story.say("The update that one hub had missed is at every hub.");
     }
