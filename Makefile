@@ -38,7 +38,7 @@ optimised: setup ## the four programs as they are shipped
 	cargo build --release --locked --bins -p cresset-node -p cresset-pki -p cresset-audit -p cresset-testnet
 
 demo: ## three national hubs share an event, crash, recover and are audited
-	@echo "[1/2] Building the programs. A first build takes 15 to 25 minutes on two cores, and longer without micromamba."
+	@echo "[1/2] Building the programs. A first build takes 15 to 25 minutes on two slow cores."
 	@$(MAKE) --no-print-directory programs
 	@echo "[2/2] Running the demo, about a minute."
 	@$(CRESSET_BIN)/cresset-testnet scenario first-light
