@@ -11,6 +11,7 @@ use cresset_test_support::ports;
 use crate::detached;
 use crate::full_size;
 use crate::load;
+use crate::model::{self, ModelOptions};
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     attachments, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light, fork, formats, history,
@@ -110,6 +111,14 @@ enum Command {
         /// Directory with the frozen releases whose data `upgrade` and `adoption` open; testnet/releases by default.
         #[arg(long, value_name = "DIRECTORY")]
         releases: Option<PathBuf>,
+    },
+    /// Take real hubs through changes, disturbances and restrictions, and compare what they serve with a reference model.
+    Model {
+        #[command(flatten)]
+        options: ModelOptions,
+        /// Directory of the networks; a new temporary one by default.
+        #[arg(long, value_name = "DIRECTORY")]
+        dir: Option<PathBuf>,
     },
     /// Inject crashes or storage faults repeatedly, and check the result each time.
     Torture {
@@ -332,6 +341,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, releases, .. } => {
             in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
+        }
+        Command::Model { options, dir } => {
+            in_directory(dir, "model", false, |directory| model::run(directory, &options))
         }
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
             in_directory(dir, "torture", keep, |directory| {

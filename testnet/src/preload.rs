@@ -5,11 +5,17 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cresset_protocol::sync::heartbeat::SLOT_S;
 
 const SHIFTED_CLOCK: &str = include_str!("../shim/shifted_clock.c");
+const SKIPPING_CLOCK: &str = include_str!("../shim/skipping_clock.c");
+/// Positions in the clock's file: the seconds that are added to the wall clock, and the nanoseconds that all clocks have skipped.
+const OFFSET_AT: u64 = 0;
+const SKIPPED_AT: u64 = 8;
+const CLOCK_FILE_BYTES: u64 = 16;
 const DAY_SECONDS: i64 = 86_400;
 
 /// Builds a library from its source, in a directory.
@@ -36,11 +42,18 @@ pub(crate) struct ShiftedClock {
 impl ShiftedClock {
     /// Creates a clock with no offset.
     pub(crate) fn create(directory: &Path) -> Result<Self> {
-        let library = build(directory, "shifted_clock", SHIFTED_CLOCK)?;
-        let clock = Self { library, file: directory.join("clock"), is_for_all_programs: false };
-        File::create_new(&clock.file)?;
-        clock.set_ahead(0)?;
-        Ok(clock)
+        Self::with_library(directory, build(directory, "shifted_clock", SHIFTED_CLOCK)?)
+    }
+
+    /// A clock for all programs that can also [skip](Self::skip) time.
+    pub(crate) fn skipping(directory: &Path) -> Result<Self> {
+        Ok(Self::with_library(directory, build(directory, "skipping_clock", SKIPPING_CLOCK)?)?.for_all_programs())
+    }
+
+    fn with_library(directory: &Path, library: PathBuf) -> Result<Self> {
+        let file = directory.join("clock");
+        File::create_new(&file)?.set_len(CLOCK_FILE_BYTES)?;
+        Ok(Self { library, file, is_for_all_programs: false })
     }
 
     /// A clock for all programs, set to the first minute of a ten-minute slot. Scenarios that roll disks back must not cross a slot
@@ -65,24 +78,37 @@ impl ShiftedClock {
 
     /// Sets the clock `days` ahead of real time.
     pub(crate) fn set_ahead(&self, days: i64) -> Result<()> {
-        self.set_offset(days * DAY_SECONDS)
+        self.write(OFFSET_AT, days * DAY_SECONDS)
     }
 
     /// Sets it to a POSIX time, from which it runs on.
     pub(crate) fn set_to(&self, time: i64) -> Result<()> {
-        self.set_offset(time - jiff::Timestamp::now().as_second())
+        self.write(OFFSET_AT, time - self.without_offset()?)
     }
 
     /// The POSIX time that it shows.
     pub(crate) fn now(&self) -> Result<i64> {
-        let mut offset = [0; 8];
-        File::open(&self.file)?.read_exact_at(&mut offset, 0)?;
-        Ok(jiff::Timestamp::now().as_second() + i64::from_ne_bytes(offset))
+        Ok(self.without_offset()? + self.read(OFFSET_AT)?)
     }
 
-    fn set_offset(&self, seconds: i64) -> Result<()> {
+    /// Advances the wall clock and the monotonic clock. A program's timers notice it when the program gets SIGURG.
+    pub(crate) fn skip(&self, time: Duration) -> Result<()> {
+        self.write(SKIPPED_AT, self.read(SKIPPED_AT)? + i64::try_from(time.as_nanos())?)
+    }
+
+    fn without_offset(&self) -> Result<i64> {
+        Ok((jiff::Timestamp::now() + jiff::SignedDuration::from_nanos(self.read(SKIPPED_AT)?)).as_second())
+    }
+
+    fn read(&self, position: u64) -> Result<i64> {
+        let mut bytes = [0; 8];
+        File::open(&self.file)?.read_exact_at(&mut bytes, position)?;
+        Ok(i64::from_ne_bytes(bytes))
+    }
+
+    fn write(&self, position: u64, value: i64) -> Result<()> {
         let file = File::options().write(true).open(&self.file)?;
-        Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
+        Ok(file.write_all_at(&value.to_ne_bytes(), position)?)
     }
 
     /// The environment variables that make a process use this clock.

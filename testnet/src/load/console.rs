@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::browser::{Browser, Request, get};
 use super::options::Options;
 use super::{catalogue, events, percentile};
+use crate::browser::{Browser, Request, get};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;

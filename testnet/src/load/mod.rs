@@ -6,7 +6,6 @@ mod alerts;
 mod attachments;
 mod blocklist;
 mod bridge;
-mod browser;
 mod catalogue;
 mod console;
 mod constituents;

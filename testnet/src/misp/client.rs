@@ -35,7 +35,12 @@ impl Client {
 
     /// Adds an account with these options of `cresset account add`.
     pub(crate) fn with(hub: &Hub<'_>, name: &str, options: &str) -> Result<Self> {
-        let mut arguments = vec!["--json", "account", "add", name, "--organisation", "CERT Example"];
+        Self::of_organisation(hub, "CERT Example", name, options)
+    }
+
+    /// Like [`Self::with`], for an account of this organisation.
+    pub(crate) fn of_organisation(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<Self> {
+        let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
         arguments.extend(options.split_whitespace());
         let added: NewAccountOutput = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
         let mut roots = RootCertStore::empty();

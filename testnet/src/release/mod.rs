@@ -14,7 +14,6 @@ mod increments;
 mod lake;
 mod large;
 mod partners;
-mod postgres;
 mod transcript;
 mod workspace;
 
@@ -119,7 +118,8 @@ fn check(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Re
     selected.retain(|(name, _)| only.is_none_or(|only| only == name));
     ensure!(!selected.is_empty(), "`{}` has no such transcript", release.display());
     for (name, recorded) in selected {
-        if recorded.steps.iter().any(|(call, _)| call.starts_with("postgres ")) && postgres::programs().is_none() {
+        if recorded.steps.iter().any(|(call, _)| call.starts_with("postgres ")) && crate::postgres::programs().is_none()
+        {
             crate::skip::skip(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
             continue;
         }

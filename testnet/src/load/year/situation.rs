@@ -7,8 +7,8 @@ use anyhow::Result;
 use super::pair::{DEADLINE, HubPair, RECIPIENT};
 use super::results::{Figure, time_ms};
 use crate::accounts;
+use crate::browser::{Browser, get};
 use crate::eventually::eventually;
-use crate::load::browser::{Browser, get};
 use crate::load::console::COUNTED;
 use crate::load::hubs::PUBLISHER;
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::cases::RestrictionCase;
 use crate::process::{Programs, run};
 
-const TABLES: &[&str] = &[
+pub(crate) const TABLES: &[&str] = &[
     include_str!("../../../../crates/app/control/commands.toml"),
     include_str!("../../../../crates/features/alerts/commands.toml"),
     include_str!("../../../../crates/features/analysis/commands.toml"),

@@ -2,7 +2,7 @@
 //! operator to repeat it.
 
 mod cases;
-mod commands;
+pub(crate) mod commands;
 mod files;
 
 use std::collections::{BTreeMap, BTreeSet};

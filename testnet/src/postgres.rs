@@ -1,4 +1,4 @@
-//! A PostgreSQL server for one transcript. It listens on a socket in its own directory only.
+//! A PostgreSQL server for one test. It listens on a socket in its own directory only.
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -15,12 +15,12 @@ const NOBODY: u32 = 65_534;
 const START_DEADLINE: Duration = Duration::from_secs(60);
 
 /// The directory of the newest installed PostgreSQL.
-pub(super) fn programs() -> Option<PathBuf> {
+pub(crate) fn programs() -> Option<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max()
 }
 
-pub(super) struct Server {
+pub(crate) struct Server {
     programs: PathBuf,
     directory: PathBuf,
     daemon: Option<Daemon>,
@@ -28,7 +28,7 @@ pub(super) struct Server {
 
 impl Server {
     /// Starts a server with the user and the database `cresset`, in a new directory.
-    pub(super) fn start(directory: &Path) -> Result<Self> {
+    pub(crate) fn start(directory: &Path) -> Result<Self> {
         let programs = programs().context("PostgreSQL is missing\nhint: .ci/setup postgresql")?;
         std::fs::create_dir(directory)?;
         if rustix::process::geteuid().is_root() {
@@ -38,27 +38,32 @@ impl Server {
         let options = ["--no-sync", "--no-locale", "--auth=trust", "--username=cresset", "--wal-segsize=1", "data"];
         run(server.unprivileged("initdb").args(options), &[0])?;
         let mut command = server.unprivileged("postgres");
-        command.args(["-D", "data", "-h", "", "-B", "16MB", "-k"]).arg(directory);
+        command.args(["-D", "data", "-h", "", "-B", "16MB", "-N", "200", "-k"]).arg(directory);
         server.daemon = Some(Daemon::start(&mut command, &directory.join("log"))?);
         eventually("PostgreSQL", START_DEADLINE, || run(server.client("createdb").arg("cresset"), &[0]).map(Some))?;
         Ok(server)
     }
 
+    /// Its entry in a hub's list of `hosts`.
+    pub(crate) fn address(&self) -> String {
+        self.directory.display().to_string()
+    }
+
     /// The `[storage]` section of a hub in this server.
-    pub(super) fn settings(&self) -> String {
+    pub(crate) fn settings(&self) -> String {
         format!(
             "[storage]\nbackend = \"postgres\"\nsingle_server = true\nadvertise = \"127.0.0.1\"\n\n[storage.database]\nhosts = [{:?}]\n",
             self.directory
         )
     }
 
-    pub(super) fn dump(&self, file: &Path) -> Result<()> {
+    pub(crate) fn dump(&self, file: &Path) -> Result<()> {
         // Uncompressed, so that it can be searched for paths; the archive is compressed as a whole.
         let options = ["--format=custom", "--compress=0", "--dbname=cresset", "--file"];
         run(self.client("pg_dump").args(options).arg(file), &[0]).map(drop)
     }
 
-    pub(super) fn restore(&self, file: &Path) -> Result<()> {
+    pub(crate) fn restore(&self, file: &Path) -> Result<()> {
         run(self.client("pg_restore").args(["--single-transaction", "--dbname=cresset"]).arg(file), &[0]).map(drop)
     }
 

@@ -1,6 +1,6 @@
 //! A client of the console.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use reqwest::header::{COOKIE, ORIGIN, SET_COOKIE};
 use reqwest::{Client, redirect};
 use serde::Deserialize;
@@ -9,10 +9,10 @@ use crate::accounts::DUTY_OFFICER;
 use crate::hub::Hub;
 
 /// A path, and the form that is posted to it, if any.
-pub(super) type Request = (String, Vec<(&'static str, String)>);
+pub(crate) type Request = (String, Vec<(&'static str, String)>);
 
 /// A signed-in browser without scripts.
-pub(super) struct Browser {
+pub(crate) struct Browser {
     http: Client,
     origin: String,
     cookie: String,
@@ -25,7 +25,7 @@ struct Link {
 }
 
 impl Browser {
-    pub(super) async fn sign_in(hub: Hub<'_>) -> Result<Self> {
+    pub(crate) async fn sign_in(hub: Hub<'_>) -> Result<Self> {
         let link: Link = serde_json::from_slice(&hub.run(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
         let (origin, code) = link.url.split_once("/signin/link?code=").context("unexpected sign-in link")?;
         let provider = rustls::crypto::aws_lc_rs::default_provider();
@@ -46,7 +46,7 @@ impl Browser {
     }
 
     /// Follows redirects.
-    pub(super) async fn open(&self, (path, mut form): Request) -> Result<String> {
+    pub(crate) async fn open(&self, (path, mut form): Request) -> Result<String> {
         let url = format!("{}{path}", self.origin);
         let request = if form.is_empty() {
             self.http.get(url)
@@ -57,8 +57,21 @@ impl Browser {
         Ok(request.header(COOKIE, &self.cookie).send().await?.error_for_status()?.text().await?)
     }
 
+    /// Posts a form. Returns the path and the text of the page that it leads to.
+    pub(crate) async fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
+        let form = [fields, &[("token", &self.token)]].concat();
+        let request = self.http.post(format!("{}{path}", self.origin)).header(ORIGIN, &self.origin).form(&form);
+        let response = request.header(COOKIE, &self.cookie).send().await?;
+
+        let status = response.status();
+        let next_path = response.url().path().to_owned();
+        let page = response.text().await?;
+        ensure!(status.is_success(), "{path}: {status} {}", first_words(&page));
+        Ok((next_path, page))
+    }
+
     /// The target of the first link with a text on a page.
-    pub(super) async fn link(&self, from: Request, text: &str) -> Result<Request> {
+    pub(crate) async fn link(&self, from: Request, text: &str) -> Result<Request> {
         let html = self.open(from).await?;
         let before = html.split_once(text).and_then(|(before, _)| before.rsplit_once(r#"href=""#));
         let (target, _) =
@@ -67,6 +80,14 @@ impl Browser {
     }
 }
 
-pub(super) fn get(path: &str) -> Request {
+/// The beginning of a page's main text, where its errors are.
+fn first_words(page: &str) -> String {
+    const WORDS: usize = 70;
+    let main = page.split_once("<main").map_or(page, |(_, main)| main);
+    let texts = main.split('<').filter_map(|element| Some(element.split_once('>')?.1));
+    Vec::from_iter(texts.flat_map(str::split_whitespace).take(WORDS)).join(" ")
+}
+
+pub(crate) fn get(path: &str) -> Request {
     (path.to_owned(), Vec::new())
 }

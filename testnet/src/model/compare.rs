@@ -1,0 +1,113 @@
+//! Compares the hubs with the model: outputs, receipts and the audit.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+
+use super::hubs::{Hubs, Uuids, concurrently, items};
+use super::outputs::{Output, View};
+use super::reference::{Model, Visibility};
+use super::step::{Member, word};
+use crate::audit;
+
+const READERS: usize = 4;
+/// The receipts that say "not served".
+const COMPLIANT: [&str; 5] = ["destroyed", "no-copy", "revoked", "scheduled", "awaits-person"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FaultKind {
+    /// Somebody sees what they must not.
+    Leak,
+    /// Somebody lacks what they must see.
+    Loss,
+    /// A hub refused an action that the manual allows.
+    Refusal,
+    Receipt,
+}
+
+/// A difference between the hubs and the model.
+#[derive(Clone, Debug)]
+pub(super) struct Fault {
+    pub(super) object: u32,
+    pub(super) kind: FaultKind,
+    pub(super) detail: String,
+}
+
+pub(super) fn outputs(
+    hubs: &Hubs<'_>,
+    model: &Model,
+    uuids: &BTreeMap<u32, Uuids>,
+    outputs: &[Output],
+) -> Result<Vec<Fault>> {
+    let mut members = Member::value_variants().to_vec();
+    members.retain(|member| model.situation.is_active(*member));
+
+    let mut views = Vec::new();
+    for &output in outputs {
+        for &account in output.accounts() {
+            // Each account reads a costly output at one hub, in turn. The other outputs show what each hub holds.
+            members.rotate_left(1);
+            let count = if output.is_costly() { 1 } else { members.len() };
+            views.extend(members.iter().take(count).map(|&member| View { member, account, output }));
+        }
+    }
+
+    let faults = concurrently(READERS, &views, |view| compare_view(hubs, model, uuids, *view));
+    Ok(faults.into_iter().collect::<Result<Vec<_>>>()?.concat())
+}
+
+fn compare_view(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, view: View) -> Result<Vec<Fault>> {
+    let shown = view.read(hubs, model, uuids)?;
+    let place = format!("{} for {} at {}", word(&view.output), word(&view.account), word(&view.member));
+
+    let mut faults = Vec::new();
+    for state in model.objects.values() {
+        for (marker, content) in state.markers() {
+            let expected = view.reader().map(|reader| state.visibility(marker, reader, &model.situation));
+            let (kind, verb) = match (expected, shown.contains(&marker)) {
+                (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
+                (Some(Visibility::Must), false) if view.output.is_complete_for(content) => (FaultKind::Loss, "lacks"),
+                _ => continue,
+            };
+            faults.push(Fault { object: marker.object, kind, detail: format!("{place} {verb} {content:?} {marker}") });
+        }
+    }
+    Ok(faults)
+}
+
+/// Each holder of a withdrawn object must have confirmed that it does not serve it. The outputs show whether that is true.
+pub(super) fn receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<Vec<Fault>> {
+    let register = hubs.control_get(Member::At, "/v1/withdrawals?limit=10000")?;
+
+    let mut faults = Vec::new();
+    for (&object, state) in model.objects.iter().filter(|(_, state)| state.is_withdrawn) {
+        let uuid = uuids[&object].object.as_deref();
+        let withdrawal = items(&register["own"]).find(|withdrawal| withdrawal["object"].as_str() == uuid);
+
+        for member in [Member::Lu, Member::Ee].iter().filter(|member| state.holders.contains(member)) {
+            let mut receipts = withdrawal.into_iter().flat_map(|withdrawal| items(&withdrawal["hubs"]));
+            let receipt = receipts.find(|receipt| receipt["country"] == word(member));
+            let said = receipt.and_then(|receipt| receipt["state"].as_str()).unwrap_or("missing");
+            if !COMPLIANT.contains(&said) {
+                let detail = format!("the receipt of {} is {said}", word(member));
+                faults.push(Fault { object, kind: FaultKind::Receipt, detail });
+            }
+        }
+    }
+    Ok(faults)
+}
+
+/// Replays the bundles of all hubs. `worst` is the highest acceptable exit code of the auditor's program.
+pub(super) fn audit(hubs: &Hubs<'_>, worst: i32) -> Result<()> {
+    let mut bundles = Vec::new();
+    for hub in hubs.network.running().into_iter().map(|n| hubs.network.hub(n)) {
+        let bundle = hub.site.directory.join("bundle");
+        hub.export(&bundle)?;
+        bundles.push(bundle);
+    }
+
+    let replay = audit::replay(hubs.officers.programs, &bundles, hubs.officers.consortium, None)?;
+    ensure!(replay.code <= worst, "the audit is {}:{}", replay.verdict, replay.findings());
+    Ok(())
+}

@@ -1,0 +1,159 @@
+//! Begins and ends disturbances, by the steps of the manual.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+use cresset_protocol::sync::heartbeat::SLOT_S;
+use serde_json::json;
+
+use super::hubs::{Hubs, items};
+use super::reference::DAYS_S;
+use super::step::{Disturbance, Member};
+use crate::founding::{self, TestPkiAdmin};
+use crate::hub::PENDING;
+use crate::process::run;
+
+const ONLY_GREEN: &str = r#"@id("only-green") @words("only TLP:GREEN is taken")
+forbid (principal, action == Action::"admit", resource) when { resource.tlp != "GREEN" && resource.tlp != "CLEAR" };"#;
+/// How long hubs take to close a time slot, and to back up its openings.
+const SLOT_END: Duration = Duration::from_secs(30);
+
+pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
+    use Disturbance::*;
+    let member = disturbance.member();
+    let hub = hubs.hub(member);
+
+    match disturbance {
+        StopOrigin | StopRecipient => hubs.network.stop(member as usize),
+        CrashOrigin | CrashRecipient => hubs.network.kill(member as usize),
+        RestoreOrigin | RestoreRecipient | RestoreOriginEarly => {
+            // From the start of a slot, so that chance does not decide which openings are backed up.
+            end_slot(hubs)?;
+            hub.backup(&hub.site.directory.join("backup"))
+        }
+        EmergencyStop => hubs.command(member, "release stop --reason exercise").map(drop),
+        Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
+        Refusal => adopt_policy(hubs, ONLY_GREEN),
+        BlockOrigin => hubs.command(Member::Lu, "peer block AT --reason exercise").map(drop),
+        BlockRecipient => hubs.command(Member::At, "peer block LU --reason exercise").map(drop),
+        SuspendOrigin | SuspendRecipient => {
+            let suspension = hub.site.directory.join("suspension");
+            hubs.officers.suspend(0, hub.site, &suspension)?;
+            import_everywhere(hubs, &suspension)
+        }
+        RotateOrigin | RotateRecipient => rotate_keys(hubs, member),
+        LateMember => admit_with_history(hubs, member),
+        DaysPass => hubs.clock.jump(DAYS_S),
+    }
+}
+
+pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
+    use Disturbance::*;
+    let member = disturbance.member();
+
+    match disturbance {
+        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.restart(member as usize)?,
+        RestoreOrigin | RestoreRecipient => {
+            end_slot(hubs)?;
+            restore(hubs, member)?;
+        }
+        RestoreOriginEarly => restore(hubs, member)?,
+        EmergencyStop => drop(hubs.command(member, "release start --reason exercise")?),
+        Review | Refusal | Rejection => {
+            let decision = if disturbance == Rejection { "drop" } else { "release" };
+            hubs.command(member, "policy rollback --reason exercise")?;
+            for case in items(&hubs.control_get(member, "/v1/review")?["cases"]) {
+                let order = json!({ "order": decision, "id": case["id"], "reason": "exercise" });
+                hubs.control_post(member, "/v1/review", order)?;
+            }
+        }
+        BlockOrigin => drop(hubs.command(Member::Lu, "peer unblock AT --reason exercise")?),
+        BlockRecipient => drop(hubs.command(Member::At, "peer unblock LU --reason exercise")?),
+        SuspendOrigin | SuspendRecipient => {
+            let files = ["suspension", "reinstatement"].map(|name| hubs.hub(member).site.directory.join(name));
+            hubs.officers.reinstate(0, &files[0], &files[1])?;
+            import_everywhere(hubs, &files[1])?;
+            files.iter().try_for_each(std::fs::remove_file)?;
+        }
+        RotateOrigin | RotateRecipient | LateMember | DaysPass => {}
+    }
+    hubs.network.wait_until_connected()
+}
+
+fn end_slot(hubs: &Hubs<'_>) -> Result<()> {
+    let slot = SLOT_S.cast_signed();
+    hubs.clock.jump(slot - hubs.clock.shifted.now()? % slot)?;
+    hubs.clock.settle(SLOT_END)
+}
+
+fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
+    let order = json!({ "name": "national", "policies": rules, "reason": "exercise" });
+    hubs.control_post(Member::Lu, "/v1/policy", order).map(drop)
+}
+
+fn import_everywhere(hubs: &Hubs<'_>, file: &Path) -> Result<()> {
+    hubs.network.running().into_iter().try_for_each(|n| hubs.network.hub(n).import_roster(file))
+}
+
+fn supplement_file(hubs: &Hubs<'_>, member: Member, roster_version: u64) -> PathBuf {
+    hubs.hub(member).site.directory.join(format!("supplement-{roster_version}"))
+}
+
+fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
+    hubs.officers.version += 1;
+    let officers = &hubs.officers;
+    let hub = hubs.hub(member);
+
+    let request = hub.site.directory.join(format!("renewal-{}", officers.version));
+    hub.renew("log,encryption", &request)?;
+    std::fs::rename(hub.site.directory.join("recovery.supplement"), supplement_file(hubs, member, officers.version))?;
+
+    let roster = founding::list_renewal(
+        officers.programs,
+        officers.topology,
+        officers.consortium,
+        officers.version,
+        &request,
+        "20s",
+    )?;
+    import_everywhere(hubs, &roster)
+}
+
+fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
+    hubs.officers.version += 1;
+    let officers = &hubs.officers;
+    let office = TestPkiAdmin { programs: officers.programs, topology: officers.topology };
+
+    let options = ["--history-from=2020-01-01"];
+    let roster =
+        founding::admit_later(&office, hubs.hub(member).site, officers.consortium, officers.version, &options)?;
+    import_everywhere(hubs, &roster)?;
+    hubs.start(member)
+}
+
+/// "The disk is lost" in the recovery guide.
+fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
+    let hub = hubs.hub(member);
+    hubs.network.kill(member as usize)?;
+    std::fs::remove_dir_all(hub.site.data())?;
+    // On PostgreSQL, another schema is an empty database.
+    let config = std::fs::read_to_string(hub.site.config())?;
+    std::fs::write(hub.site.config(), config.replace("schema = \"", "schema = \"r"))?;
+
+    let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
+    run(restore.arg(hub.site.directory.join("backup")), &[0])?;
+
+    let mut recover = hub.command(&["recover", "--recovery-key"]);
+    recover.arg(hub.site.directory.join("recovery.key"));
+    for version in 0..=hubs.officers.version {
+        let supplement = supplement_file(hubs, member, version);
+        if supplement.exists() {
+            recover.arg("--supplement").arg(supplement);
+        }
+    }
+    let output = run(&mut recover, &[0, PENDING])?;
+    std::fs::write(hub.site.directory.join("recover.log"), [output.stderr, output.stdout].concat())?;
+
+    hubs.network.restart(member as usize)
+}

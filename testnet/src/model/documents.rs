@@ -1,0 +1,139 @@
+//! Writes a version of the model as a MISP event, a STIX bundle or a list.
+
+use anyhow::Result;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::marker::Marker;
+use super::reference::{Indicator, Label, Version};
+use super::step::{Channel, Format, Object, Size, word};
+use crate::fixture::uuid_of;
+
+/// Values with long comments, which are together above the 16 KiB from which views travel as patches.
+const PADDING_VALUES: usize = 5;
+const PADDING_CHARACTERS: usize = 3_000;
+/// The time of everything that never changes.
+const CREATED: i64 = 1_780_000_000;
+const STIX_PAP_GREEN: &str = "marking-definition--c43594d1-4b11-4c59-93ab-1c9b14d53ce9";
+
+pub(super) fn render(object: Object, version: &Version) -> Result<String> {
+    match object.format {
+        Format::Misp | Format::MispObjects => Ok(misp_event(object, version)?.to_string()),
+        Format::Stix => Ok(stix_bundle(object, version)?.to_string()),
+        Format::List => Ok(list(object, version)),
+    }
+}
+
+fn list(object: Object, version: &Version) -> String {
+    let mut table = "domain,comment\n".to_owned();
+    table.extend(version.values.keys().map(|marker| format!("{},\n", marker.domain())));
+    table.extend(padding(object).map(|(domain, comment)| format!("{domain},{comment}\n")));
+    table
+}
+
+pub(super) fn title(object: Object) -> String {
+    format!("Campaign {}", object.number)
+}
+
+pub(super) fn attribute_uuid(marker: Marker) -> String {
+    uuid_of(&marker.domain())
+}
+
+pub(super) fn rfc_3339(time: i64) -> Result<String> {
+    Ok(format!("{:.3}", Timestamp::from_second(time)?))
+}
+
+/// The tags of an event besides its TLP.
+pub(super) fn handling_tags(version: &Version) -> Result<Vec<String>> {
+    let mut tags = vec!["PAP:GREEN".to_owned()];
+    if let Some(end) = version.embargo_until {
+        tags.push(format!("cresset:not-before=\"{}\"", Timestamp::from_second(end)?));
+    }
+    Ok(tags)
+}
+
+/// Domains with their comments. One long word costs the least to scan.
+fn padding(object: Object) -> impl Iterator<Item = (String, String)> {
+    let count = if object.size == Size::Patched { PADDING_VALUES } else { 0 };
+    (0..count).map(move |n| (format!("padding-{}-{n}.example", object.number), "p".repeat(PADDING_CHARACTERS) + "!"))
+}
+
+fn misp_event(object: Object, version: &Version) -> Result<Value> {
+    let tlp_tag = |label: Label| json!({ "name": format!("tlp:{}", word(&label)) });
+    let mut attributes = Vec::new();
+    let mut objects = Vec::new();
+
+    for (marker, Indicator { label, modified }) in &version.values {
+        let mut element = misp_attribute(&marker.domain(), *modified);
+        let mut siblings = &mut attributes;
+        if object.format == Format::MispObjects {
+            element["object_relation"] = json!("domain");
+            element = json!({
+                "uuid": uuid_of(&format!("object {marker}")), "name": "domain-ip", "meta-category": "network",
+                "timestamp": modified.to_string(), "Attribute": [element],
+            });
+            siblings = &mut objects;
+        }
+        if *label > version.label {
+            element["Tag"] = json!([tlp_tag(*label)]);
+        }
+        siblings.push(element);
+    }
+    for (domain, comment) in padding(object) {
+        let mut attribute = misp_attribute(&domain, CREATED);
+        attribute["comment"] = json!(comment);
+        attributes.push(attribute);
+    }
+
+    // MISP's API keeps what an edit omits.
+    if object.channel == Channel::Api {
+        for marker in version.dropped.keys() {
+            let mut attribute = misp_attribute(&marker.domain(), version.time);
+            attribute["deleted"] = json!(true);
+            attributes.push(attribute);
+        }
+    }
+
+    let mut tags = vec![tlp_tag(version.label)];
+    tags.extend(handling_tags(version)?.iter().map(|name| json!({ "name": name })));
+    Ok(json!({ "Event": {
+        "uuid": uuid_of(&title(object)), "info": title(object), "timestamp": version.time.to_string(),
+        "distribution": "3", "published": true, "Tag": tags, "Attribute": attributes, "Object": objects,
+    }}))
+}
+
+fn misp_attribute(value: &str, modified: i64) -> Value {
+    json!({
+        "uuid": uuid_of(value), "type": "domain", "category": "Network activity", "value": value, "to_ids": true,
+        "timestamp": modified.to_string(),
+    })
+}
+
+fn stix_bundle(object: Object, version: &Version) -> Result<Value> {
+    let mut objects = Vec::new();
+    for (marker, value) in &version.values {
+        objects.push(stix_indicator(&marker.domain(), *value)?);
+    }
+    for (domain, comment) in padding(object) {
+        // A new marking needs a new version of the indicator.
+        let value = Indicator { label: version.label, modified: CREATED + version.label as i64 };
+        let mut indicator = stix_indicator(&domain, value)?;
+        indicator["description"] = json!(comment);
+        objects.push(indicator);
+    }
+    Ok(json!({ "type": "bundle", "id": format!("bundle--{}", uuid_of(&title(object))), "objects": objects }))
+}
+
+fn stix_indicator(value: &str, Indicator { label, modified }: Indicator) -> Result<Value> {
+    let tlp = match label {
+        Label::Green => "marking-definition--bab4a63c-aed9-4cf5-a766-dfca5abac2bb",
+        Label::Amber => "marking-definition--55d920b0-5e8b-4f79-9ee9-91f868d9b421",
+        Label::Red => "marking-definition--e828b379-4e03-4974-9ac4-e53a884c97c1",
+    };
+    Ok(json!({
+        "type": "indicator", "spec_version": "2.1", "id": format!("indicator--{}", uuid_of(value)),
+        "created": rfc_3339(CREATED)?, "valid_from": rfc_3339(CREATED)?, "modified": rfc_3339(modified)?,
+        "pattern_type": "stix", "pattern": format!("[domain-name:value = '{value}']"),
+        "object_marking_refs": [tlp, STIX_PAP_GREEN],
+    }))
+}

@@ -1,0 +1,142 @@
+//! The running hubs of one sequence, and the clients of their accounts.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use tokio::sync::Semaphore;
+
+use super::clock::TestClock;
+use super::step::{Member, word};
+use crate::accounts::DUTY_OFFICER;
+use crate::control::ControlConnection;
+use crate::hub::Hub;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::officers::Officers;
+
+/// The files that a hub reads at once; it answers "busy" to more.
+const UPLOADS_MAX: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Account {
+    /// A person of the hub's organisation who is cleared for TLP:RED.
+    Person,
+    /// A system of the hub's organisation.
+    System,
+    NeedToKnow,
+    Constituent,
+    Auditor,
+}
+
+/// The UUIDs that the hubs gave an object and its joint case.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Uuids {
+    pub(super) object: Option<String>,
+    pub(super) case: Option<String>,
+}
+
+pub(super) struct Hubs<'a> {
+    pub(super) network: Network<'a>,
+    pub(super) officers: Officers<'a>,
+    pub(super) clock: &'a TestClock,
+    pub(super) runtime: Runtime,
+    clients: BTreeMap<(Member, Account), Client>,
+    uploads: [Semaphore; 4],
+}
+
+impl<'a> Hubs<'a> {
+    pub(super) fn new(network: Network<'a>, officers: Officers<'a>, clock: &'a TestClock) -> Result<Self> {
+        let uploads = std::array::from_fn(|_| Semaphore::new(UPLOADS_MAX));
+        Ok(Self { network, officers, clock, runtime: Runtime::new()?, clients: BTreeMap::new(), uploads })
+    }
+
+    /// Configures and starts an enrolled hub, and adds its accounts.
+    pub(super) fn start(&mut self, member: Member) -> Result<()> {
+        let hub = self.hub(member);
+        let config = std::fs::read_to_string(hub.site.config())?;
+        // As the recovery guide advises, the fence is on another disk.
+        let log_section = format!("[log]\nfence_dir = {:?}\n", hub.site.directory.join("fence"));
+        std::fs::write(hub.site.config(), config.replace("[log]\n", &log_section))?;
+        hub.site.add_console()?;
+        self.network.restart(member as usize)?;
+
+        for account in Account::value_variants() {
+            let options = match account {
+                Account::Person => "--kind person --cleared --publishes",
+                Account::System => "--kind organisation --publishes",
+                Account::NeedToKnow => "--kind constituent --need-to-know",
+                Account::Constituent => "--kind constituent",
+                Account::Auditor => "--kind auditor",
+            };
+            let name = if *account == Account::Person { DUTY_OFFICER.to_owned() } else { word(account) };
+            let organisation = if *account <= Account::System { "National CERT" } else { &name };
+            self.clients.insert((member, *account), Client::of_organisation(&hub, organisation, &name, options)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn hub(&self, member: Member) -> Hub<'a> {
+        self.network.hub(member as usize)
+    }
+
+    pub(super) fn client(&self, member: Member, account: Account) -> &Client {
+        &self.clients[&(member, account)]
+    }
+
+    /// Runs a command whose arguments have no spaces.
+    pub(super) fn command(&self, member: Member, line: &str) -> Result<Value> {
+        self.hub(member).ask(&Vec::from_iter(line.split_whitespace()))
+    }
+
+    /// Sends what a command would, which costs less than starting it.
+    pub(super) fn control_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
+        let mut connection = self.runtime.block_on(ControlConnection::connect(self.hub(member).site))?;
+        self.runtime.block_on(connection.post(target, body.to_string().into_bytes()))
+    }
+
+    /// Sends a file with these options of `cresset publish`.
+    pub(super) fn publish(&self, member: Member, options: &str, file: String) -> Result<Value> {
+        let _permit = self.runtime.block_on(self.uploads[member as usize].acquire())?;
+        self.control_post(member, &format!("/v1/publish?{options}"), file)
+    }
+
+    pub(super) fn control_get(&self, member: Member, target: &str) -> Result<Value> {
+        let mut connection = self.runtime.block_on(ControlConnection::connect(self.hub(member).site))?;
+        self.runtime.block_on(connection.get(target))
+    }
+}
+
+/// The text at a JSON pointer.
+pub(super) fn text_at(answer: &Value, pointer: &str) -> Result<String> {
+    let text = answer.pointer(pointer).and_then(Value::as_str);
+    Ok(text.with_context(|| format!("no {pointer} in {answer}"))?.to_owned())
+}
+
+/// The items of a JSON array; none for any other value.
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Maps jobs on several threads, and keeps their order.
+pub(super) fn concurrently<J: Sync, R: Send>(threads: usize, jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(BTreeMap::new());
+    std::thread::scope(|scope| {
+        for _ in 0..threads.min(jobs.len()) {
+            scope.spawn(|| {
+                loop {
+                    let position = next.fetch_add(1, Ordering::Relaxed);
+                    let Some(job) = jobs.get(position) else { return };
+                    let result = work(job);
+                    results.lock().expect("no thread panics with the lock").insert(position, result);
+                }
+            });
+        }
+    });
+    results.into_inner().expect("no thread panics with the lock").into_values().collect()
+}

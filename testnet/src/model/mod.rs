@@ -1,0 +1,199 @@
+//! The model test: real hubs go through changes, disturbances and restrictions, and a reference model says who may then see what.
+//!
+//! `docs/contributing/model-test.md` explains how to run and extend it.
+
+mod clock;
+#[cfg(test)]
+mod commands;
+mod compare;
+mod disturb;
+mod documents;
+mod generate;
+mod hubs;
+mod idle;
+mod marker;
+mod outputs;
+mod perform;
+mod reference;
+mod sequence;
+mod shrink;
+mod step;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use clap::{ArgGroup, Args, ValueEnum};
+
+use self::generate::{Generator, possible_steps};
+use self::sequence::{Finding, Platform};
+use self::step::{Disturbance, Step, word};
+use crate::postgres::Server;
+use crate::process::Programs;
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("sequences").required(true).multiple(true))]
+pub(crate) struct ModelOptions {
+    /// Run this share of all ordered triples of a change, a disturbance and a restriction.
+    #[arg(long, group = "sequences", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    triples: Option<u8>,
+    /// Run random sequences with at least this many steps in all.
+    #[arg(long, group = "sequences", value_name = "STEPS")]
+    random: Option<usize>,
+    /// Run the steps in these files, as a failure prints them.
+    #[arg(long, group = "sequences", value_name = "FILE", num_args = 1..)]
+    replay: Vec<PathBuf>,
+    /// Decides the formats and labels of the triples, their share, and the random steps.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Use only these disturbances, separated by commas.
+    #[arg(long, value_name = "DISTURBANCES", value_delimiter = ',')]
+    only: Vec<Disturbance>,
+    /// Keep the hubs' state in a PostgreSQL server that the test starts.
+    #[arg(long)]
+    postgres: bool,
+    /// Directory with the programs of an earlier release, which the disturbed recipient runs.
+    #[arg(long, value_name = "DIRECTORY")]
+    recipient: Option<PathBuf>,
+    /// List the faults of all sequences, instead of shrinking the first one.
+    #[arg(long)]
+    keep_going: bool,
+}
+
+struct Sequence {
+    name: String,
+    steps: Vec<Step>,
+}
+
+pub(crate) fn run(directory: &Path, options: &ModelOptions) -> Result<()> {
+    let sequences = generate_sequences(options)?;
+    std::fs::create_dir(directory).with_context(|| format!("cannot create `{}`", directory.display()))?;
+
+    let server = options.postgres.then(|| Server::start(&directory.join("postgres"))).transpose()?;
+    let programs = Programs::with_keys_in_files()?;
+    let recipient = Programs::in_directory(options.recipient.as_deref().unwrap_or(programs.directory()))?;
+    let platform = Platform { programs, recipient, postgres: server.as_ref().map(Server::address) };
+
+    let mut failed = 0;
+    for sequence in &sequences {
+        if let Err(error) = run_and_report(directory, &platform, sequence, options) {
+            println!("{} FAILS with --seed {}: {error:#}", sequence.name, options.seed);
+            failed += 1;
+            ensure!(options.keep_going, "the hubs differ from the model");
+        }
+    }
+    ensure!(failed == 0, "the hubs differ from the model in {failed} of {} sequences", sequences.len());
+
+    let steps: usize = sequences.iter().map(|sequence| sequence.steps.len()).sum();
+    let objects: usize = sequences.iter().map(Sequence::objects).sum();
+    println!("The hubs agree with the model: {steps} steps on {objects} objects, seed {}.", options.seed);
+    Ok(())
+}
+
+impl Sequence {
+    fn objects(&self) -> usize {
+        let objects =
+            self.steps.iter().filter_map(|step| if let Step::Act(object, _) = step { Some(object) } else { None });
+        BTreeSet::from_iter(objects).len()
+    }
+
+    fn read(file: &Path) -> Result<Self> {
+        let text = std::fs::read_to_string(file)?;
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let written = lines.map(str::parse).collect::<Result<Vec<Step>>>()?;
+
+        // A step that is skipped would test nothing.
+        let steps = possible_steps(&written);
+        for (position, step) in written.iter().enumerate() {
+            ensure!(steps.get(position) == Some(step), "step {}, `{step}`, is not possible there", position + 1);
+        }
+        Ok(Self { name: file.file_stem().unwrap_or_default().to_string_lossy().into_owned(), steps })
+    }
+}
+
+fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
+    let mut sequences = Vec::new();
+    for file in &options.replay {
+        sequences.push(Sequence::read(file).with_context(|| format!("cannot replay `{}`", file.display()))?);
+    }
+
+    let disturbances = if options.only.is_empty() { Disturbance::value_variants() } else { &options.only };
+    if let Some(percent) = options.triples {
+        for disturbance in disturbances {
+            let name = word(disturbance);
+            let parts = Generator::new(options.seed, &name).triples(*disturbance, percent.into())?;
+            sequences.extend((1..).zip(parts).map(|(part, steps)| Sequence { name: format!("{name}-{part}"), steps }));
+        }
+    }
+
+    let mut missing = options.random.unwrap_or_default();
+    for part in 1.. {
+        if missing == 0 {
+            break;
+        }
+        let name = format!("random-{part}");
+        let steps = Generator::new(options.seed, &name).random(disturbances, missing)?;
+        missing = missing.saturating_sub(steps.len());
+        sequences.push(Sequence { name, steps });
+    }
+    Ok(sequences)
+}
+
+/// Keeps the files of a sequence that fails.
+fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, options: &ModelOptions) -> Result<()> {
+    let Sequence { name, steps } = sequence;
+    let began = Instant::now();
+    let findings = sequence::run(&directory.join(name), platform, steps)?;
+    println!("{name}: {} steps on {} objects in {:.0?}", steps.len(), sequence.objects(), began.elapsed());
+
+    for finding in &findings {
+        println!("  {:?}: {}\n    {}", finding.0.kind, finding.0.detail, summary(&steps_until(finding, steps)));
+    }
+    if let Some(first) = findings.first()
+        && !options.keep_going
+    {
+        print_shortest(&directory.join("shrinking"), platform, first, steps)?;
+    }
+    ensure!(findings.is_empty(), "{} objects have a fault", findings.len());
+    Ok(std::fs::remove_dir_all(directory.join(name))?)
+}
+
+fn steps_until((fault, begun): &Finding, steps: &[Step]) -> Vec<Step> {
+    shrink::steps_of(fault.object, &steps[..steps.len().min(*begun)])
+}
+
+/// The steps of one object on one line.
+fn summary(steps: &[Step]) -> String {
+    let mut subject = String::new();
+    let mut words = Vec::new();
+    for step in steps {
+        match step {
+            Step::Act(object, action) => {
+                subject = object.to_string();
+                words.push(word(action));
+            }
+            Step::Begin(_) | Step::End => words.push(step.to_string()),
+        }
+    }
+    format!("{subject}: {}", words.join(", "))
+}
+
+fn print_shortest(directory: &Path, platform: &Platform, finding: &Finding, steps: &[Step]) -> Result<()> {
+    let fails = |steps: &[Step]| {
+        let findings = sequence::run(directory, platform, steps)?;
+        std::fs::remove_dir_all(directory)?;
+        Ok(findings.iter().any(|(fault, _)| fault.kind == finding.0.kind))
+    };
+
+    let alone = possible_steps(&steps_until(finding, steps));
+    if !fails(&alone)? {
+        println!("The first fault depends on timing or on other objects. Replay the file `steps` of the sequence.");
+        return Ok(());
+    }
+
+    let shortest = shrink::shrink(&alone, fails)?;
+    println!("The shortest steps to the first fault, for --replay:");
+    shortest.iter().for_each(|step| println!("  {step}"));
+    Ok(())
+}

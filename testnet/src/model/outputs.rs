@@ -1,0 +1,202 @@
+//! The outputs of a hub: what each promises (`docs/reference/outputs.md`), and how to read all of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::hubs::{Account, Hubs, Uuids, items};
+use super::marker::Marker;
+use super::perform::REPORT_DAYS;
+use super::reference::{Content, Label, Model, Reader};
+use super::step::{Member, word};
+use crate::accounts::DUTY_OFFICER;
+
+/// The limit of `cresset search`.
+const VALUES_PER_SEARCH: usize = 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Output {
+    /// `cresset search`, which shows the operator everything.
+    Search,
+    BlockList,
+    Notes,
+    Cases,
+    ReportDraft,
+    Lookup,
+    Rpz,
+    MispEvents,
+    /// MISP's CSV export, by a client that filters out TLP:AMBER by its tag.
+    MispGreenCsv,
+    MispFeed,
+    /// All versions in the collection of all objects.
+    Taxii,
+    Intelmq,
+}
+
+impl Output {
+    /// The cheap outputs, which are also compared in the middle of a sequence.
+    pub(super) const QUICK: &[Self] = &[Self::Search, Self::BlockList, Self::Notes];
+
+    /// What it must show completely. Nothing that is forbidden may show in any output.
+    pub(super) fn is_complete_for(self, content: Content) -> bool {
+        match self {
+            Self::Search | Self::BlockList | Self::Lookup | Self::Rpz | Self::MispEvents | Self::Taxii => {
+                content == Content::Value
+            }
+            Self::Notes => content == Content::Note,
+            Self::Cases => content == Content::CaseEntry,
+            Self::ReportDraft => content == Content::Comment,
+            Self::MispGreenCsv | Self::MispFeed | Self::Intelmq => false,
+        }
+    }
+
+    /// Whether it converts or renders every object for each request.
+    pub(super) fn is_costly(self) -> bool {
+        matches!(
+            self,
+            Self::Lookup | Self::MispEvents | Self::MispGreenCsv | Self::MispFeed | Self::Taxii | Self::Intelmq
+        )
+    }
+
+    pub(super) fn accounts(self) -> &'static [Account] {
+        match self {
+            Self::Search => &[Account::Person],
+            Self::ReportDraft => &[Account::Person, Account::NeedToKnow, Account::Constituent],
+            _ => Account::value_variants(),
+        }
+    }
+}
+
+/// One output of one hub, for one account.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct View {
+    pub(super) member: Member,
+    pub(super) account: Account,
+    pub(super) output: Output,
+}
+
+impl View {
+    /// `None` for an account that may read no content.
+    pub(super) fn reader(self) -> Option<Reader> {
+        let ceiling = match (self.account, self.output) {
+            (Account::Auditor, _) => return None,
+            (Account::Constituent, _) | (_, Output::MispGreenCsv) => Label::Green,
+            (Account::Person, Output::Search | Output::Lookup | Output::MispEvents) => Label::Red,
+            _ => Label::Amber,
+        };
+        Some(Reader {
+            member: self.member,
+            ceiling,
+            may_read_embargoed: self.account <= Account::System && self.output != Output::MispFeed,
+            finds_leftovers: matches!(self.output, Output::Search | Output::Lookup),
+            is_for_detection: matches!(self.output, Output::BlockList | Output::Rpz | Output::Intelmq),
+        })
+    }
+
+    /// The markers that it shows.
+    pub(super) fn read(self, hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<BTreeSet<Marker>> {
+        let markers_of = |wanted: Content| {
+            let markers = model.objects.values().flat_map(|state| state.markers());
+            markers.filter(move |(_, content)| *content == wanted).map(|(marker, _)| marker)
+        };
+        let get = |target: &str| self.request(hubs, target, None);
+        let post = |target: &str, body: Value| self.request(hubs, target, Some(body));
+
+        let text = match self.output {
+            Output::Search | Output::Lookup => self.look_up(hubs, markers_of(Content::Value))?,
+            Output::BlockList => get("feeds/blocklist/text?type=domain")?,
+            Output::Rpz => get("feeds/blocklist/rpz")?,
+            Output::Notes => {
+                let with_notes = BTreeSet::from_iter(markers_of(Content::Note).map(|marker| marker.object));
+                let objects = with_notes.iter().filter_map(|number| uuids.get(number)?.object.as_ref());
+                objects.map(|uuid| get(&format!("notes/{uuid}"))).collect::<Result<_>>()?
+            }
+            Output::Cases => {
+                let list = get("cases?limit=500")?;
+                let cases = uuids.values().filter_map(|uuids| uuids.case.as_ref()).filter(|uuid| list.contains(*uuid));
+                cases.map(|uuid| get(&format!("cases/{uuid}"))).collect::<Result<String>>()? + &list
+            }
+            Output::ReportDraft => {
+                let account =
+                    if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { word(&self.account) };
+                let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
+                hubs.control_post(self.member, "/v1/report", request)?.to_string()
+            }
+            Output::MispEvents => post("events/restSearch", json!({ "returnFormat": "json" }))?,
+            Output::MispGreenCsv => post(
+                "attributes/restSearch",
+                json!({ "returnFormat": "csv", "type": "domain", "tags": ["!tlp:amber"] }),
+            )?,
+            Output::MispFeed => {
+                let manifest: BTreeMap<String, Value> = serde_json::from_str(&get("feed/manifest.json")?)?;
+                manifest.keys().map(|uuid| get(&format!("feed/{uuid}.json"))).collect::<Result<_>>()?
+            }
+            Output::Taxii => self.read_taxii(hubs)?,
+            Output::Intelmq => get("intelmq/events?limit=10000")?,
+        };
+        Ok(Marker::find_all(&text))
+    }
+
+    /// The values that the hub calls known.
+    fn look_up(self, hubs: &Hubs<'_>, markers: impl Iterator<Item = Marker>) -> Result<String> {
+        let mut known = String::new();
+        for values in Vec::from_iter(markers.map(Marker::domain)).chunks(VALUES_PER_SEARCH) {
+            let request = json!({ "values": values });
+            let answer = match self.output {
+                Output::Search => hubs.control_post(self.member, "/v1/search", request)?,
+                _ => serde_json::from_str(&self.request(hubs, "search/values", Some(request))?)?,
+            };
+
+            for result in items(&answer["values"]) {
+                if result["objects"] != json!([]) && result["objects"] != json!(0) {
+                    known += &result["value"].to_string();
+                }
+            }
+        }
+        Ok(known)
+    }
+
+    fn read_taxii(self, hubs: &Hubs<'_>) -> Result<String> {
+        #[derive(serde::Deserialize)]
+        struct Page {
+            next: Option<String>,
+        }
+
+        let collections: Value = serde_json::from_str(&self.request(hubs, "taxii2/cti/collections/", None)?)?;
+        let Some(id) = collections["collections"][0]["id"].as_str() else { return Ok(String::new()) };
+
+        let first_page = format!("taxii2/cti/collections/{id}/objects/?match[version]=all");
+        let mut target = first_page.clone();
+        let mut pages = String::new();
+        loop {
+            let page = self.request(hubs, &target, None)?;
+            pages += &page;
+            let Some(next) = serde_json::from_str::<Page>(&page)?.next else { return Ok(pages) };
+            target = format!("{first_page}&next={next}");
+        }
+    }
+
+    /// What is hidden from the account reads as an empty JSON object.
+    fn request(self, hubs: &Hubs<'_>, target: &str, body: Option<Value>) -> Result<String> {
+        let client = hubs.client(self.member, self.account);
+        let request = match body {
+            Some(body) => client.request(Method::POST, target).body(body.to_string()),
+            None => client.request(Method::GET, target),
+        };
+
+        hubs.runtime.block_on(async {
+            let response = request.send().await?;
+            let status = response.status();
+            let text = response.text().await?;
+
+            let is_for_one_object = self.output == Output::Notes;
+            let is_hidden = (status == StatusCode::NOT_FOUND && is_for_one_object)
+                || (status == StatusCode::FORBIDDEN && self.account == Account::Auditor);
+            ensure!(is_hidden || status.is_success(), "{self:?}: {target}: {status} {text}");
+            Ok(if is_hidden { "{}".to_owned() } else { text })
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! Carries out the model's operations at the hubs.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::documents;
+use super::hubs::{Account, Hubs, Uuids, text_at};
+use super::marker::Marker;
+use super::reference::{Operation, Version};
+use super::step::{Channel, Format, Member, Object, word};
+use crate::browser::Browser;
+
+const REASON: &str = "exercise";
+/// A period of the situation report that covers any sequence.
+pub(super) const REPORT_DAYS: u32 = 30;
+
+/// The people who work on one object.
+pub(super) struct Performer<'a> {
+    pub(super) hubs: &'a Hubs<'a>,
+    /// Signed in to the origin's console.
+    pub(super) browser: Option<&'a Browser>,
+    pub(super) object: Object,
+    pub(super) uuids: Uuids,
+}
+
+impl Performer<'_> {
+    pub(super) fn perform(&mut self, operation: &Operation) -> Result<()> {
+        let partner = self.object.partner;
+        match operation {
+            Operation::Publish(version) => self.uuids.object = Some(self.publish(version)?),
+            Operation::PublishStale(version) => drop(self.publish(version)),
+            Operation::Correct(version) => self.correct(version)?,
+            Operation::Share(values) => {
+                let options = format!("feed=shared-{}&label=green&pap=green", self.object.number);
+                let list = String::from_iter(values.iter().map(|marker| marker.domain() + "\n"));
+                self.hubs.publish(self.object.bystander(), &options, list)?;
+            }
+            Operation::Note(text) => {
+                self.hubs.control_post(partner, "/v1/notes", json!({ "about": self.uuid()?, "text": text }))?;
+            }
+            Operation::Comment(text) => {
+                let entry = json!({ "id": self.uuid()?, "state": "pinned", "comment": text });
+                let change = json!({ "change": { "report": { "days": REPORT_DAYS }, "entry": entry } });
+                self.hubs.control_post(partner, "/v1/report/draft", change)?;
+            }
+            Operation::CaseEntry { text, new_case } => {
+                if let Some((name, plain_text)) = new_case {
+                    self.open_case(*name, plain_text)?;
+                }
+                let entry = json!({ "about": self.uuids.case, "object": self.uuid()?, "text": text });
+                self.hubs.control_post(partner, "/v1/notes", entry)?;
+            }
+            Operation::FalsePositive(marker) => self.report_false_positive(*marker)?,
+            Operation::Withdraw { class } => self.withdraw(class)?,
+            Operation::Erase(member, marker) => {
+                self.hubs.command(*member, &format!("subject erase {} --republish --yes", marker.domain()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn uuid(&self) -> Result<String> {
+        self.uuids.object.clone().context("the object was never published")
+    }
+
+    fn api_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
+        let request = self.hubs.client(member, Account::System).post(target, body.to_string());
+        Ok(serde_json::from_slice(&self.hubs.runtime.block_on(request)?)?)
+    }
+
+    /// Returns the object's UUID.
+    fn publish(&self, version: &Version) -> Result<String> {
+        let Object { number, format, channel, .. } = self.object;
+        let document = documents::render(self.object, version)?;
+        let list_labels = format!("label={}&pap=green", word(&version.label));
+
+        if channel == Channel::Api && format == Format::List {
+            let target = format!("feeds/lists/feed-{number}?{list_labels}");
+            return text_at(&self.api_post(Member::At, &target, document)?, "/uuid");
+        }
+        if channel == Channel::Api {
+            let target =
+                self.uuids.object.as_ref().map_or("events/add".to_owned(), |uuid| format!("events/edit/{uuid}"));
+            return text_at(&self.api_post(Member::At, &target, document)?, "/Event/uuid");
+        }
+
+        let to = Vec::from_iter(version.to.iter().map(word)).join(",");
+        let mut options = format!("to={to}&only={}", version.only);
+        if format == Format::List {
+            options += &format!("&feed=feed-{number}&{list_labels}");
+        }
+        if let Some(limit) = version.destroy_by {
+            options += &format!("&destroy_by={}", documents::rfc_3339(limit)?);
+        }
+        text_at(&self.hubs.publish(Member::At, &options, document)?, "/objects/0/uuid")
+    }
+
+    /// Submits a form of the console. Returns the path and the text of the page that follows.
+    fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
+        self.hubs.runtime.block_on(self.browser.context("nobody is signed in")?.submit(path, fields))
+    }
+
+    /// Chooses Correct, changes the label or removes values, and releases the plan.
+    fn correct(&self, version: &Version) -> Result<()> {
+        let uuid = self.uuid()?;
+        let (_, editor) = self.submit("/write", &[("correct", &uuid)])?;
+
+        let title = documents::title(self.object);
+        let label = word(&version.label);
+        let tags = documents::handling_tags(version)?.join("\n");
+        let removed = Vec::from_iter(version.dropped.keys().copied().map(documents::attribute_uuid));
+        let mut fields = vec![
+            ("action", "plan"),
+            ("correct", uuid.as_str()),
+            ("version", input_value(&editor, "version")?),
+            ("title", &title),
+            ("label", &label),
+            ("tags", &tags),
+        ];
+        for row in &removed {
+            fields.extend([("row", row.as_str()), ("remove", row)]);
+        }
+        let (plan_path, _) = self.submit("/write", &fields)?;
+
+        let (_, plan) = self.submit(&plan_path, &[("open", "yes")])?;
+        ensure!(plan.contains(r#"name="action" value="release""#), "the plan has no Release button");
+        self.submit(&plan_path, &[("open", "yes"), ("action", "release"), ("digest", input_value(&plan, "digest")?)])?;
+        Ok(())
+    }
+
+    fn open_case(&mut self, name: Marker, first_entry: &str) -> Result<()> {
+        let partner = self.object.partner;
+        let description = format!("Who runs {} now?", name.domain());
+        let case =
+            json!({ "title": "Joint work", "description": description, "label": "green", "to": [word(&partner)] });
+        let uuid = text_at(&self.hubs.control_post(Member::At, "/v1/cases", case)?, "/objects/0/uuid")?;
+
+        self.hubs.control_get(partner, &format!("/v1/objects/{uuid}?wait_s=120"))?;
+        self.hubs.control_post(partner, "/v1/notes", json!({ "about": uuid, "text": first_entry }))?;
+        self.uuids.case = Some(uuid);
+        Ok(())
+    }
+
+    /// Reports the origin's attribute where its UUID is known, and else the value.
+    fn report_false_positive(&self, marker: Marker) -> Result<()> {
+        let sighting = match self.object.format {
+            Format::Misp | Format::MispObjects => json!({ "uuid": documents::attribute_uuid(marker), "type": "1" }),
+            Format::Stix | Format::List => json!({ "value": marker.domain(), "type": "1" }),
+        };
+        self.api_post(self.object.partner, "sightings/add", sighting).map(drop)
+    }
+
+    fn withdraw(&self, class: &str) -> Result<()> {
+        let uuid = self.uuid()?;
+        let order = |key: &str| json!({ key: uuid, "class": class, "reason": REASON });
+        match self.object.channel {
+            Channel::Api if self.object.format == Format::Misp => {
+                self.api_post(Member::At, "withdrawals", order("uuid")).map(drop)
+            }
+            Channel::Api | Channel::Command => {
+                self.hubs.control_post(Member::At, "/v1/withdraw", order("object")).map(drop)
+            }
+            Channel::Console => {
+                self.submit("/withdrawals", &[("object", &uuid), ("class", class), ("reason", REASON)]).map(drop)
+            }
+        }
+    }
+}
+
+fn input_value<'p>(page: &'p str, name: &str) -> Result<&'p str> {
+    let (_, rest) =
+        page.split_once(&format!(r#"name="{name}" value=""#)).with_context(|| format!("no field `{name}`"))?;
+    Ok(rest.split('"').next().unwrap_or_default())
+}

@@ -1,0 +1,345 @@
+//! What each action does to an object. `None` means that it is not possible in this state or format.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+
+use super::state::{Admission, Content, FalsePositive, ObjectState, Situation, Text};
+use super::version::{Indicator, Label, Reader, Version};
+use super::visibility::Visibility;
+use crate::model::marker::Marker;
+use crate::model::step::{Action, Channel, Disturbance, FirstLabel, Format, Member, Object};
+
+const FIRST_VALUES: usize = 4;
+/// A STIX bundle is the next version only if it keeps half of its objects.
+const VALUES_MIN: usize = 2;
+/// How long embargoes and retention last: longer than any run, unless days pass.
+const TERM_S: i64 = 2 * 86_400;
+
+/// What a person does at a hub.
+#[derive(Clone, Debug)]
+pub(in crate::model) enum Operation {
+    Publish(Version),
+    /// Sends a file that is outdated or withdrawn. The hub may refuse it, and nothing may change.
+    PublishStale(Version),
+    /// Makes a version in the console's editor.
+    Correct(Version),
+    Share(BTreeSet<Marker>),
+    Note(String),
+    Comment(String),
+    /// Adds the object with a quote to its case. A new case has a name, and gets an entry without a quote too.
+    CaseEntry {
+        text: String,
+        new_case: Option<(Marker, String)>,
+    },
+    FalsePositive(Marker),
+    Withdraw {
+        class: &'static str,
+    },
+    Erase(Member, Marker),
+}
+
+impl ObjectState {
+    pub(super) fn publish_first(object: Object, situation: &Situation) -> Option<(Self, Operation)> {
+        let is_possible = match (object.channel, object.format) {
+            (Channel::Api, Format::Misp | Format::List) => object.first_label == FirstLabel::Green,
+            (Channel::Command, Format::List) => object.first_label != FirstLabel::Mixed,
+            (Channel::Command, _) | (Channel::Console, Format::Misp) => true,
+            (Channel::Api | Channel::Console, _) => false,
+        };
+        require(is_possible)?;
+
+        let label = match object.first_label {
+            FirstLabel::Green | FirstLabel::Mixed => Label::Green,
+            FirstLabel::Amber => Label::Amber,
+            FirstLabel::Red => Label::Red,
+        };
+        let to = match (object.channel, object.first_label) {
+            (Channel::Api, _) => BTreeSet::new(),
+            (_, FirstLabel::Mixed) => [object.partner].into(),
+            _ => [Member::Lu, Member::Ee].into(),
+        };
+        let mut version = Version {
+            time: situation.now,
+            label,
+            values: BTreeMap::new(),
+            dropped: BTreeMap::new(),
+            to,
+            only: false,
+            embargo_until: None,
+            destroy_by: None,
+        };
+        let mut state = Self {
+            object,
+            markers: BTreeMap::new(),
+            current: version.clone(),
+            last_file: version.clone(),
+            sent: situation.now,
+            is_withdrawn: false,
+            holders: BTreeSet::new(),
+            admission: Admission::Admitted,
+            left_out: BTreeSet::new(),
+            texts: BTreeMap::new(),
+            case_name: None,
+            shared: Default::default(),
+            erased: BTreeSet::new(),
+            false_positives: BTreeMap::new(),
+        };
+
+        for position in 0..FIRST_VALUES {
+            let is_stricter = object.first_label == FirstLabel::Mixed && position == 1;
+            state.add_value(&mut version, if is_stricter { Label::Amber } else { label });
+        }
+        let operation = state.publish(version, situation);
+        Some((state, operation))
+    }
+
+    /// Leaves the state undefined if it returns `None`.
+    pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
+        require(!self.current.has_expired(situation.now))?;
+        let first = *self.current.values.keys().next()?;
+
+        match action {
+            Action::Publish => Some(self.publish_again(situation)),
+            Action::Edit => self.edit(situation),
+            Action::Share => self.share(first, situation),
+            _ if self.is_withdrawn => None,
+            Action::AddRecipient => self.add_recipient(situation),
+            Action::Note => self.write(Content::Note, Some(first), situation).map(Operation::Note),
+            Action::Comment => self.write(Content::Comment, Some(first), situation).map(Operation::Comment),
+            Action::CaseEntry => self.add_to_case(first, situation),
+            Action::FalsePositive => {
+                require(self.can_read(self.object.partner, first, Label::Amber, situation))?;
+                let label = self.current.values[&first].label;
+                self.false_positives.insert(first, FalsePositive::Reported { time: situation.now, label });
+                Some(Operation::FalsePositive(first))
+            }
+            Action::WithdrawError => self.withdraw("error"),
+            Action::WithdrawPersonal => self.withdraw("personal-data"),
+            Action::Erase => self.erase(first, situation),
+            Action::EraseAtRecipient => {
+                let member = self.object.bystander();
+                require(self.can_read(member, first, Label::Red, situation) && !self.shared.values.contains(&first))?;
+                self.erased.insert((member, first));
+                Some(Operation::Erase(member, first))
+            }
+            Action::EraseFromCase => {
+                let name = self.case_name?;
+                require(situation.hears_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
+                Some(Operation::Erase(Member::At, name))
+            }
+            Action::RaiseObject
+            | Action::RaiseToRed
+            | Action::RaiseValue
+            | Action::FewerRecipients
+            | Action::RemoveValue
+            | Action::Embargo
+            | Action::Expire => self.restrict(action, first, situation),
+        }
+    }
+
+    fn add_value(&mut self, version: &mut Version, label: Label) {
+        let marker = self.new_marker(Content::Value, version.time);
+        version.values.insert(marker, Indicator { label, modified: version.time });
+    }
+
+    fn next_version(&self, situation: &Situation) -> Version {
+        Version { time: situation.now, ..self.current.clone() }
+    }
+
+    fn publish(&mut self, version: Version, situation: &Situation) -> Operation {
+        self.last_file = version.clone();
+        self.deliver(version.clone(), situation);
+        Operation::Publish(version)
+    }
+
+    /// Makes a version the current one, and decides which hubs must get it.
+    fn deliver(&mut self, version: Version, situation: &Situation) {
+        let is_filtered = version.strictest_at(Member::Lu) > Some(Label::Green);
+        let reaches_lu = match situation.disturbance {
+            Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
+            // Only a hub with an earlier version is sent what it has missed.
+            Some(Disturbance::BlockRecipient | Disturbance::SuspendRecipient) => {
+                self.holders.contains(&Member::Lu) && !self.is_withdrawn
+            }
+            _ => true,
+        };
+
+        self.holders = Member::value_variants().iter().copied().collect();
+        self.holders.retain(|member| version.strictest_at(*member).is_some() && (reaches_lu || *member != Member::Lu));
+        self.admission = match situation.disturbance {
+            Some(Disturbance::Review) if is_filtered => Admission::Held,
+            Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
+            _ => Admission::Admitted,
+        };
+        self.current = version;
+        self.sent = situation.now;
+        self.is_withdrawn = false;
+    }
+
+    fn publish_again(&mut self, situation: &Situation) -> Operation {
+        let file = self.last_file.clone();
+        // Like MISP, the API refuses an edit that is not newer.
+        let needs_newer = (self.object.channel, self.object.format) == (Channel::Api, Format::Misp);
+        if self.is_withdrawn || needs_newer || file != self.current || !self.holders.contains(&Member::At) {
+            return Operation::PublishStale(file);
+        }
+
+        // A hub that has lost or missed the version gets it now. One that has refused it does not decide again.
+        if situation.disturbance.is_none() && !self.is_refused() && self.object.channel != Channel::Api {
+            self.deliver(file.clone(), situation);
+        }
+        Operation::Publish(file)
+    }
+
+    fn is_refused(&self) -> bool {
+        self.admission == Admission::Refused
+    }
+
+    fn edit(&mut self, situation: &Situation) -> Option<Operation> {
+        // A withdrawn event can be corrected, but a withdrawn feed has ended (`docs/guides/feeds.md`).
+        require(!self.is_withdrawn || (self.object.format != Format::List && self.object.channel != Channel::Api))?;
+
+        let mut version = self.next_version(situation);
+        let last = *version.values.keys().next_back()?;
+        version.drop_value(last);
+        if self.is_withdrawn {
+            self.left_out.extend(version.dropped.keys());
+        }
+        self.add_value(&mut version, self.current.label);
+        Some(self.publish(version, situation))
+    }
+
+    fn add_recipient(&mut self, situation: &Situation) -> Option<Operation> {
+        let mut version = self.current.clone();
+        require(
+            version == self.last_file && self.holders.contains(&Member::At) && self.object.channel != Channel::Api,
+        )?;
+        require(situation.disturbance.is_none() && !self.is_refused())?;
+        require(!version.only && version.to.insert(self.object.bystander()))?;
+        Some(self.publish(version, situation))
+    }
+
+    fn restrict(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
+        let Object { format, channel, partner, .. } = self.object;
+        let is_misp = matches!(format, Format::Misp | Format::MispObjects);
+        let mut version = self.next_version(situation);
+
+        match action {
+            Action::RaiseObject => version.raise(version.label.stricter()?),
+            Action::RaiseToRed if version.label != Label::Red => version.raise(Label::Red),
+            Action::RaiseValue if format != Format::List => {
+                let label = version.values[&first].label.stricter()?;
+                version.values.insert(first, Indicator { label, modified: version.time });
+            }
+            Action::FewerRecipients if !version.only && channel != Channel::Api => {
+                version.only = true;
+                version.to = [partner].into();
+                // Without a change, a bundle would be the same version.
+                version.values.get_mut(&first)?.modified = version.time;
+            }
+            Action::RemoveValue if version.values.len() > VALUES_MIN => version.drop_value(first),
+            Action::Embargo if is_misp && version.embargo_until.is_none() => {
+                version.embargo_until = Some(situation.now + TERM_S);
+            }
+            Action::Expire if version.destroy_by.is_none() && channel != Channel::Api => {
+                version.destroy_by = Some(situation.now + TERM_S);
+            }
+            _ => return None,
+        }
+        // A system's account has no access to TLP:RED.
+        require(channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
+
+        if action != Action::RemoveValue {
+            self.release_dependants();
+        }
+        let fits_editor = matches!(action, Action::RaiseObject | Action::RaiseToRed | Action::RemoveValue);
+        if channel == Channel::Console && fits_editor && self.holders.contains(&Member::At) {
+            self.deliver(version.clone(), situation);
+            return Some(Operation::Correct(version));
+        }
+        Some(self.publish(version, situation))
+    }
+
+    /// After a restriction, texts about the object and reports on its values need not stay.
+    fn release_dependants(&mut self) {
+        for text in self.texts.values_mut().filter(|text| text.quoted.is_some()) {
+            text.holders.clear();
+        }
+        self.false_positives.values_mut().for_each(|report| *report = FalsePositive::Uncertain);
+    }
+
+    fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
+        require(!self.holders.is_empty())?;
+        self.is_withdrawn = true;
+        self.release_dependants();
+        Some(Operation::Withdraw { class })
+    }
+
+    fn erase(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
+        require(self.holders.contains(&Member::At) && self.current.values.len() > VALUES_MIN)?;
+
+        let mut version = self.next_version(situation);
+        version.values.remove(&value);
+        self.deliver(version, situation);
+        self.erased.insert((Member::At, value));
+        self.release_dependants();
+        Some(Operation::Erase(Member::At, value))
+    }
+
+    fn share(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
+        let member = self.object.bystander();
+        require(situation.is_active(member))?;
+
+        // A value of its own keeps the feed from being a copy of the object, or empty after an erasure.
+        let own = self.new_marker(Content::Value, situation.now);
+        let mut values = BTreeSet::from([first, own]);
+        values.extend(self.current.dropped.keys());
+        values.retain(|value| !self.erased.contains(&(member, *value)) && !self.left_out.contains(value));
+        self.shared.values.extend(values);
+
+        self.shared.holders = [member].into();
+        if situation.hears_origin(Member::Lu) {
+            self.shared.holders.extend(Member::value_variants());
+        }
+        Some(Operation::Share(self.shared.values.clone()))
+    }
+
+    fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
+        let reader =
+            Reader { member, ceiling, may_read_embargoed: true, is_for_detection: false, finds_leftovers: false };
+        let is_up_to_date = situation.hears_origin(member) || self.sent < situation.since;
+        situation.is_active(member)
+            && is_up_to_date
+            && !self.erased.contains(&(member, value))
+            && self.in_object(value, reader, situation) == Visibility::Must
+    }
+
+    fn write(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
+        let author = self.object.partner;
+        let label = self.current.strictest_at(author)?;
+        require(label < Label::Red && situation.hears_origin(author))?;
+        require(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
+
+        let holders = if content == Content::Comment { [author].into() } else { [author, Member::At].into() };
+        let marker = self.new_marker(content, situation.now);
+        self.texts.insert(marker, Text { quoted, label, written: situation.now, holders });
+        Some(marker.text(quoted))
+    }
+
+    fn add_to_case(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
+        let text = self.write(Content::CaseEntry, Some(first), situation)?;
+        if self.case_name.is_some() {
+            return Some(Operation::CaseEntry { text, new_case: None });
+        }
+
+        let name = self.new_marker(Content::CaseName, situation.now);
+        self.case_name = Some(name);
+        let plain_text = self.write(Content::CaseEntry, None, situation)?;
+        Some(Operation::CaseEntry { text, new_case: Some((name, plain_text)) })
+    }
+}
+
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
+}

@@ -1,0 +1,117 @@
+//! The reference model. It is written from the manual, and uses no code of the product.
+
+mod actions;
+mod state;
+mod version;
+mod visibility;
+
+use std::collections::BTreeMap;
+
+pub(super) use self::actions::Operation;
+use self::state::{Admission, FalsePositive};
+pub(super) use self::state::{Content, ObjectState, Situation};
+pub(super) use self::version::{Indicator, Label, Reader, Version};
+pub(super) use self::visibility::Visibility;
+use super::step::{Action, Disturbance, Member, Object};
+
+/// How far [`Disturbance::DaysPass`] moves the clock: past embargoes, retention and the 72 hours until destruction.
+pub(super) const DAYS_S: i64 = 74 * 3_600;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Model {
+    pub(super) situation: Situation,
+    pub(super) objects: BTreeMap<u32, ObjectState>,
+}
+
+impl Model {
+    /// Sets the time. It always advances, so that times order the steps.
+    pub(super) fn advance_to(&mut self, now: i64) {
+        self.situation.now = now.max(self.situation.now + 1);
+    }
+
+    /// Applies an action, and returns what to do at the hubs. `None` if it is not possible now.
+    pub(super) fn apply(&mut self, object: Object, action: Action) -> Option<Operation> {
+        if !self.situation.is_active(Member::At) {
+            return None;
+        }
+        if self.situation.disturbance == Some(Disturbance::EmergencyStop) && needs_release_by_origin(action) {
+            return None;
+        }
+
+        let (state, operation) = match self.objects.get(&object.number).cloned() {
+            Some(mut state) => {
+                let operation = state.apply(action, &self.situation)?;
+                (state, operation)
+            }
+            None if action == Action::Publish => ObjectState::publish_first(object, &self.situation)?,
+            None => return None,
+        };
+        self.objects.insert(object.number, state);
+        Some(operation)
+    }
+
+    /// Returns whether the disturbance is possible.
+    pub(super) fn begin(&mut self, disturbance: Disturbance) -> bool {
+        if disturbance == Disturbance::LateMember && std::mem::replace(&mut self.situation.has_late_member, true) {
+            return false;
+        }
+
+        self.situation.disturbance = Some(disturbance);
+        self.situation.since = self.situation.now;
+        if disturbance == Disturbance::DaysPass {
+            self.situation.now += DAYS_S;
+        }
+        true
+    }
+
+    /// Ends the disturbance, and returns it.
+    pub(super) fn end(&mut self) -> Option<Disturbance> {
+        let disturbance = self.situation.disturbance.take()?;
+        for state in self.objects.values_mut() {
+            if disturbance.is_restore() {
+                restore(state, disturbance.member(), self.situation.since);
+            }
+            if state.admission == Admission::Held {
+                state.admission = Admission::Admitted;
+                state.holders.insert(Member::Lu);
+            }
+        }
+        Some(disturbance)
+    }
+}
+
+fn needs_release_by_origin(action: Action) -> bool {
+    use Action::*;
+    !matches!(action, WithdrawError | WithdrawPersonal | Share | Note | Comment | FalsePositive | EraseAtRecipient)
+}
+
+/// Shared objects come back from the other hubs. TLP:RED, unshared parts and drafts since the backup may be lost, but no restriction
+/// is (`docs/guides/recovery.md`).
+fn restore(state: &mut ObjectState, member: Member, backup: i64) {
+    let version = &state.current;
+    let strictest = version.strictest_at(member);
+    let was_shared_whole = [Member::Lu, Member::Ee].iter().any(|other| version.strictest_at(*other) == strictest);
+    if state.sent > backup && (strictest == Some(Label::Red) || !was_shared_whole) {
+        state.holders.remove(&member);
+        if member == Member::At {
+            state.holders.remove(&Member::Pt);
+        }
+        for text in state.texts.values_mut() {
+            text.holders.remove(&member);
+        }
+    }
+
+    if member != state.object.partner {
+        return;
+    }
+    for (marker, text) in &mut state.texts {
+        if text.written > backup && state.markers[marker].0 == Content::Comment {
+            text.holders.clear();
+        }
+    }
+    for report in state.false_positives.values_mut() {
+        if matches!(*report, FalsePositive::Reported { time, .. } if time > backup) {
+            *report = FalsePositive::Uncertain;
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! What the model remembers of the consortium and of each object.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::version::{Label, Version};
+use crate::model::marker::Marker;
+use crate::model::step::{Disturbance, Member, Object};
+
+#[derive(Clone, Debug, Default)]
+pub(in crate::model) struct Situation {
+    pub(in crate::model) now: i64,
+    pub(in crate::model) disturbance: Option<Disturbance>,
+    /// When the disturbance began.
+    pub(super) since: i64,
+    pub(super) has_late_member: bool,
+}
+
+impl Situation {
+    /// Whether a hub runs, and is a member in good standing.
+    pub(in crate::model) fn is_active(&self, member: Member) -> bool {
+        use Disturbance::*;
+        match self.disturbance {
+            Some(StopOrigin | CrashOrigin | SuspendOrigin) if member == Member::At => false,
+            Some(StopRecipient | CrashRecipient | SuspendRecipient) if member == Member::Lu => false,
+            _ => member != Member::Pt || self.has_late_member,
+        }
+    }
+
+    /// Whether a hub can know what the origin has done.
+    pub(super) fn hears_origin(&self, member: Member) -> bool {
+        let is_blocked = matches!(self.disturbance, Some(Disturbance::BlockOrigin | Disturbance::BlockRecipient));
+        self.is_active(member) && !(is_blocked && member == Member::Lu)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::model) enum Content {
+    Value,
+    Note,
+    CaseEntry,
+    Comment,
+    /// A name in the description of a joint case.
+    CaseName,
+}
+
+/// A text that the partner wrote about the object.
+#[derive(Clone, Debug)]
+pub(super) struct Text {
+    pub(super) quoted: Option<Marker>,
+    /// The strictest label of the object at that time.
+    pub(super) label: Label,
+    pub(super) written: i64,
+    /// The hubs that must serve it.
+    pub(super) holders: BTreeSet<Member>,
+}
+
+/// The bystander's own TLP:GREEN feed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SharedFeed {
+    pub(super) values: BTreeSet<Marker>,
+    /// The hubs that must serve it.
+    pub(super) holders: BTreeSet<Member>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FalsePositive {
+    /// It counts for those who may see the reported attribute, which has this label (`docs/guides/scores.md`).
+    Reported { time: i64, label: Label },
+    /// A restore or a restriction may have ended the report.
+    Uncertain,
+}
+
+/// What LU's policy did with the current version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    Admitted,
+    Held,
+    Refused,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::model) struct ObjectState {
+    pub(in crate::model) object: Object,
+    /// What each marker stands for, and when it was made.
+    pub(super) markers: BTreeMap<Marker, (Content, i64)>,
+    pub(super) current: Version,
+    /// The last version that was sent as a file. The console and an erasure make later ones.
+    pub(super) last_file: Version,
+    /// When a version was last sent.
+    pub(super) sent: i64,
+    pub(in crate::model) is_withdrawn: bool,
+    /// The hubs that must serve their part of the current version. Others may, if it is meant for them.
+    pub(in crate::model) holders: BTreeSet<Member>,
+    pub(super) admission: Admission,
+    /// What the correction of a withdrawn version has dropped. Hubs may refuse it (`docs/guides/withdraw.md`).
+    pub(super) left_out: BTreeSet<Marker>,
+    pub(super) texts: BTreeMap<Marker, Text>,
+    pub(super) case_name: Option<Marker>,
+    pub(super) shared: SharedFeed,
+    pub(super) erased: BTreeSet<(Member, Marker)>,
+    pub(super) false_positives: BTreeMap<Marker, FalsePositive>,
+}
+
+impl ObjectState {
+    pub(super) fn new_marker(&mut self, content: Content, now: i64) -> Marker {
+        let marker = Marker { object: self.object.number, serial: self.markers.len() as u32 };
+        self.markers.insert(marker, (content, now));
+        marker
+    }
+
+    pub(in crate::model) fn markers(&self) -> impl Iterator<Item = (Marker, Content)> {
+        self.markers.iter().map(|(marker, (content, _))| (*marker, *content))
+    }
+}

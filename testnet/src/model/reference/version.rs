@@ -1,0 +1,103 @@
+//! One version of an object, and whom its labels allow (`docs/reference/tlp-matrix.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+
+use crate::model::marker::Marker;
+use crate::model::step::Member;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(in crate::model) enum Label {
+    Green,
+    Amber,
+    Red,
+}
+
+impl Label {
+    pub(super) fn stricter(self) -> Option<Self> {
+        match self {
+            Self::Green => Some(Self::Amber),
+            Self::Amber => Some(Self::Red),
+            Self::Red => None,
+        }
+    }
+}
+
+/// Somebody who reads one output of one hub.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::model) struct Reader {
+    pub(in crate::model) member: Member,
+    /// The strictest label that both the account and the output allow.
+    pub(in crate::model) ceiling: Label,
+    pub(in crate::model) may_read_embargoed: bool,
+    /// Whether the output leaves out false positives.
+    pub(in crate::model) is_for_detection: bool,
+    /// Whether the output also finds a dropped value in a note, or in an attribute that MISP's API has marked as deleted.
+    pub(in crate::model) finds_leftovers: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::model) struct Indicator {
+    pub(in crate::model) label: Label,
+    pub(in crate::model) modified: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::model) struct Version {
+    pub(in crate::model) time: i64,
+    pub(in crate::model) label: Label,
+    pub(in crate::model) values: BTreeMap<Marker, Indicator>,
+    /// The values that edits have taken out, as they last were.
+    pub(in crate::model) dropped: BTreeMap<Marker, Indicator>,
+    /// The options `--to` and `--only`.
+    pub(in crate::model) to: BTreeSet<Member>,
+    pub(in crate::model) only: bool,
+    pub(in crate::model) embargo_until: Option<i64>,
+    pub(in crate::model) destroy_by: Option<i64>,
+}
+
+impl Version {
+    /// The labels of its values.
+    pub(super) fn labels(&self) -> impl Iterator<Item = Label> {
+        self.values.values().map(|value| value.label)
+    }
+
+    /// Whether a part with this label is meant for a hub, apart from an embargo.
+    pub(super) fn reaches(&self, member: Member, label: Label) -> bool {
+        member == Member::At || self.to.contains(&member) || (label == Label::Green && !self.only)
+    }
+
+    /// The strictest label that a hub is given.
+    pub(super) fn strictest_at(&self, member: Member) -> Option<Label> {
+        if self.embargo_until.is_some() && member != Member::At {
+            return None;
+        }
+        self.labels().filter(|label| self.reaches(member, *label)).max()
+    }
+
+    pub(super) fn has_expired(&self, now: i64) -> bool {
+        self.destroy_by.is_some_and(|limit| limit <= now)
+    }
+
+    pub(super) fn allows(&self, reader: Reader, label: Label, now: i64) -> bool {
+        let is_embargoed = self.embargo_until.is_some_and(|end| end > now);
+        if is_embargoed && !(reader.member == Member::At && reader.may_read_embargoed) {
+            return false;
+        }
+
+        let label = label.max(self.label);
+        label <= reader.ceiling && self.reaches(reader.member, label) && !self.has_expired(now)
+    }
+
+    pub(super) fn raise(&mut self, label: Label) {
+        self.label = label;
+        for value in self.values.values_mut().filter(|value| value.label < label) {
+            *value = Indicator { label, modified: self.time };
+        }
+    }
+
+    pub(super) fn drop_value(&mut self, marker: Marker) {
+        self.dropped.extend(self.values.remove_entry(&marker));
+    }
+}

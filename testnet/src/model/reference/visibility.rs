@@ -1,0 +1,103 @@
+//! Who must and who must not see each marker.
+
+use super::state::{Content, FalsePositive, ObjectState, Situation, Text};
+use super::version::Reader;
+use crate::model::marker::Marker;
+use crate::model::step::{Channel, Disturbance, Format, Member};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::model) enum Visibility {
+    MustNot,
+    /// The reader is allowed, but the manual does not promise that the hub has it.
+    May,
+    Must,
+}
+
+impl Visibility {
+    fn allowed(is_promised: bool) -> Self {
+        if is_promised { Self::Must } else { Self::May }
+    }
+}
+
+impl ObjectState {
+    pub(in crate::model) fn visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+        if self.erased.contains(&(reader.member, marker)) {
+            return Visibility::MustNot;
+        }
+
+        let (content, made) = self.markers[&marker];
+        if !situation.hears_origin(reader.member) {
+            let is_from_blocked_hub = situation.disturbance == Some(Disturbance::BlockOrigin)
+                && made > situation.since
+                && content == Content::Value
+                && !self.shared.values.contains(&marker);
+            return if is_from_blocked_hub { Visibility::MustNot } else { Visibility::May };
+        }
+
+        match content {
+            Content::Value => self.of_value(marker, reader, situation),
+            Content::CaseName if self.erased.contains(&(Member::At, marker)) => Visibility::MustNot,
+            Content::CaseName => Visibility::May,
+            Content::Note | Content::CaseEntry | Content::Comment => {
+                self.of_text(&self.texts[&marker], reader, situation)
+            }
+        }
+    }
+
+    fn of_value(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+        let mut visibility = self.in_object(marker, reader, situation);
+        if self.shared.values.contains(&marker) {
+            visibility = visibility.max(Visibility::allowed(self.shared.holders.contains(&reader.member)));
+        }
+        if reader.finds_leftovers && self.has_leftover(marker, reader, situation) {
+            visibility = visibility.max(Visibility::May);
+        }
+
+        if !reader.is_for_detection || reader.member != self.object.partner {
+            return visibility;
+        }
+        match self.false_positives.get(&marker) {
+            Some(FalsePositive::Reported { label, .. }) if *label <= reader.ceiling => Visibility::MustNot,
+            Some(_) => visibility.min(Visibility::May),
+            None => visibility,
+        }
+    }
+
+    fn has_leftover(&self, marker: Marker, reader: Reader, situation: &Situation) -> bool {
+        let mut quotes = self.texts.values().filter(|text| text.quoted == Some(marker));
+        if quotes.any(|text| self.of_text(text, reader, situation) != Visibility::MustNot) {
+            return true;
+        }
+
+        let keeps_deleted = (self.object.channel, self.object.format) == (Channel::Api, Format::Misp);
+        let Some(value) = self.current.dropped.get(&marker) else { return false };
+        keeps_deleted && !self.is_withdrawn && self.current.allows(reader, value.label, situation.now)
+    }
+
+    /// A later version replaces the earlier ones everywhere (`docs/reference/publishing.md`).
+    pub(super) fn in_object(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+        let Some(value) = self.current.values.get(&marker) else { return Visibility::MustNot };
+        if self.is_withdrawn || !self.current.allows(reader, value.label, situation.now) {
+            return Visibility::MustNot;
+        }
+        Visibility::allowed(self.holders.contains(&reader.member))
+    }
+
+    /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
+    fn of_text(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
+        // Its author withdraws it, once that hub knows.
+        if !situation.hears_origin(self.object.partner) {
+            return Visibility::May;
+        }
+
+        if let Some(quoted) = text.quoted {
+            let is_erased = [Member::At, reader.member].iter().any(|member| self.erased.contains(&(*member, quoted)));
+            let value = self.current.values.get(&quoted).or(self.current.dropped.get(&quoted));
+            let is_allowed = value.is_some_and(|value| self.current.allows(reader, value.label, situation.now));
+            if self.is_withdrawn || is_erased || !is_allowed {
+                return Visibility::MustNot;
+            }
+        }
+        Visibility::allowed(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
+    }
+}

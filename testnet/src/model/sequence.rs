@@ -1,0 +1,207 @@
+//! Runs one sequence on a new consortium, beside the model.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+
+use super::clock::TestClock;
+use super::compare::{self, Fault, FaultKind};
+use super::disturb;
+use super::hubs::{Hubs, Uuids, concurrently};
+use super::outputs::Output;
+use super::perform::Performer;
+use super::reference::{Model, Operation};
+use super::step::{Action, Channel, Disturbance, Member, Object, Step, word};
+use crate::browser::Browser;
+use crate::founding;
+use crate::network::Network;
+use crate::officers::Officers;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
+use crate::topology::Topology;
+
+/// People who act at once, on different objects. They share the hub's signatures, which cost the most.
+const PERFORMERS: usize = 12;
+/// The idle time in which an action must take effect at all connected hubs.
+const ACTION_TIME: Duration = Duration::from_secs(8);
+/// The idle time in which hubs must catch up after a disturbance.
+const RECOVERY_TIME: Duration = Duration::from_secs(40);
+/// Exit codes of `cresset-audit`.
+const AUDIT_UNCONFIRMED: i32 = 11;
+const AUDIT_INCOMPLETE: i32 = 12;
+
+/// What the hubs run on.
+pub(super) struct Platform {
+    pub(super) programs: Programs,
+    /// The programs of LU.
+    pub(super) recipient: Programs,
+    /// The address of a PostgreSQL server; else hubs use the embedded store.
+    pub(super) postgres: Option<String>,
+}
+
+/// The first fault of an object, and the number of steps that had begun by then.
+pub(super) type Finding = (Fault, usize);
+
+/// Runs possible steps in a new directory. An error is a fault of no single object.
+pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Result<Vec<Finding>> {
+    let mut topology = Topology::of_countries(directory, &["AT", "LU", "EE", "PT"], 1)?;
+    for site in &mut topology.hubs {
+        site.postgres = Vec::from_iter(platform.postgres.clone());
+    }
+    std::fs::write(directory.join("steps"), String::from_iter(steps.iter().map(|step| format!("{step}\n"))))?;
+
+    let clock = TestClock::start(directory)?;
+    let [programs, recipient] = [&platform.programs, &platform.recipient].map(|programs| {
+        let mut programs = programs.clone();
+        programs.clock = Some(clock.shifted.clone());
+        programs
+    });
+    let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
+    let consortium = founding::found(&StepReporter::silent(), &programs, &founders, None)?.consortium;
+
+    let mut network = Network::stopped(&programs, &topology, DaemonLifetime::Story);
+    network.set_programs(Member::Lu as usize, &recipient);
+    let officers = Officers { programs: &programs, topology: &topology, consortium: &consortium, version: 1 };
+    let mut hubs = Hubs::new(network, officers, &clock)?;
+    for member in [Member::At, Member::Lu, Member::Ee] {
+        hubs.start(member)?;
+    }
+    hubs.network.wait_until_connected()?;
+
+    let mut run = Run { hubs, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
+    run.take_steps(steps)?;
+    run.finish(steps)?;
+    Ok(run.findings.into_values().collect())
+}
+
+struct Run<'a> {
+    hubs: Hubs<'a>,
+    model: Model,
+    uuids: BTreeMap<u32, Uuids>,
+    findings: BTreeMap<u32, Finding>,
+    begun: usize,
+}
+
+impl Run<'_> {
+    fn take_steps(&mut self, steps: &[Step]) -> Result<()> {
+        for group in steps.chunk_by(|one, next| matches!((one, next), (Step::Act(..), Step::Act(..)))) {
+            match group[0] {
+                Step::Act(..) => self.act(group)?,
+                Step::Begin(disturbance) => self.begin(disturbance)?,
+                Step::End => self.end()?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Performs actions in rounds, each with at most one action for an object.
+    fn act(&mut self, steps: &[Step]) -> Result<()> {
+        self.begun += steps.len();
+        let mut by_object = BTreeMap::<Object, Vec<Action>>::new();
+        for step in steps {
+            if let Step::Act(object, action) = step {
+                by_object.entry(*object).or_default().push(*action);
+            }
+        }
+
+        let uses_console = by_object.keys().any(|object| object.channel == Channel::Console);
+        let sign_in = || self.hubs.runtime.block_on(Browser::sign_in(self.hubs.hub(Member::At)));
+        let browser = uses_console.then(sign_in).transpose()?;
+
+        for round in 0..by_object.values().map(Vec::len).max().unwrap_or_default() {
+            self.settle(ACTION_TIME)?;
+            let mut jobs = Vec::new();
+            for (&object, actions) in by_object.iter().filter(|(object, _)| !self.findings.contains_key(&object.number))
+            {
+                let Some(&action) = actions.get(round) else { continue };
+                let operation = self.model.apply(object, action);
+                jobs.push((
+                    object,
+                    action,
+                    operation.with_context(|| format!("{action:?} of {object} is impossible"))?,
+                ));
+            }
+            self.perform(&jobs, browser.as_ref());
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {
+        let outcomes = concurrently(PERFORMERS, jobs, |(object, _, operation)| {
+            let uuids = self.uuids.get(&object.number).cloned().unwrap_or_default();
+            let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids };
+            performer.perform(operation).map(|()| performer.uuids)
+        });
+
+        for ((object, action, _), outcome) in jobs.iter().zip(outcomes) {
+            match outcome {
+                Ok(uuids) => drop(self.uuids.insert(object.number, uuids)),
+                Err(error) => {
+                    let detail = format!("{} fails: {error:#}", word(action));
+                    self.record(vec![Fault { object: object.number, kind: FaultKind::Refusal, detail }]);
+                }
+            }
+        }
+    }
+
+    fn begin(&mut self, disturbance: Disturbance) -> Result<()> {
+        // A crash interrupts the work on the last actions.
+        if !matches!(disturbance, Disturbance::CrashOrigin | Disturbance::CrashRecipient) {
+            self.settle(ACTION_TIME)?;
+        }
+
+        self.begun += 1;
+        self.model.advance_to(self.hubs.clock.shifted.now()?);
+        self.model.begin(disturbance);
+        disturb::begin(&mut self.hubs, disturbance).with_context(|| format!("cannot begin {}", word(&disturbance)))
+    }
+
+    fn end(&mut self) -> Result<()> {
+        self.settle(ACTION_TIME)?;
+        if self.model.situation.disturbance.is_some_and(Disturbance::lasts) {
+            self.compare(Output::QUICK)?;
+        }
+
+        self.begun += 1;
+        let disturbance = self.model.end().context("no disturbance has begun")?;
+        disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", word(&disturbance)))?;
+        self.settle(if disturbance == Disturbance::DaysPass { ACTION_TIME } else { RECOVERY_TIME })?;
+        self.compare(Output::QUICK)
+    }
+
+    fn finish(&mut self, steps: &[Step]) -> Result<()> {
+        self.settle(ACTION_TIME)?;
+        self.compare(Output::value_variants())?;
+        self.record(compare::receipts(&self.hubs, &self.model, &self.uuids)?);
+
+        // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
+        let has_restore = steps.iter().any(|step| matches!(step, Step::Begin(disturbance) if disturbance.is_restore()));
+        compare::audit(&self.hubs, if has_restore { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
+
+        // An expiry shows only then, and nothing else may change.
+        self.take_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])
+    }
+
+    fn settle(&mut self, idle_time: Duration) -> Result<()> {
+        self.hubs.clock.settle(idle_time)?;
+        self.model.advance_to(self.hubs.clock.shifted.now()?);
+        Ok(())
+    }
+
+    fn compare(&mut self, outputs: &[Output]) -> Result<()> {
+        self.record(compare::outputs(&self.hubs, &self.model, &self.uuids, outputs)?);
+        Ok(())
+    }
+
+    /// Keeps the worst fault of each object, and stops following it: the model no longer knows its state.
+    fn record(&mut self, mut faults: Vec<Fault>) {
+        faults.sort_by_key(|fault| fault.kind);
+        for fault in faults {
+            self.model.objects.remove(&fault.object);
+            self.findings.entry(fault.object).or_insert((fault, self.begun));
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The steps of a sequence, and their text form: one line each, as a failure prints them and `--replay` reads them.
+
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::{Error, Result, bail};
+use clap::ValueEnum;
+
+/// AT is the origin of every object, LU is the recipient that is disturbed, and PT joins late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[value(rename_all = "UPPER")]
+pub(super) enum Member {
+    At,
+    Lu,
+    Ee,
+    Pt,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Format {
+    Misp,
+    /// A MISP event whose values are inside MISP objects, which carry their labels.
+    MispObjects,
+    Stix,
+    /// A list whose versions are the editions of a feed.
+    List,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Size {
+    Small,
+    /// Large enough for later versions to travel as patches.
+    Patched,
+}
+
+/// How the origin's people act.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Channel {
+    Command,
+    /// An account's HTTPS requests, which name no recipients.
+    Api,
+    /// The console for corrections and withdrawals, and commands for the rest.
+    Console,
+}
+
+/// The labels of the first version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum FirstLabel {
+    Green,
+    /// TLP:GREEN, with one TLP:AMBER value for the partner alone.
+    Mixed,
+    Amber,
+    Red,
+}
+
+/// An object of AT. No two have a value in common, so one consortium can carry many.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Object {
+    pub(super) number: u32,
+    pub(super) format: Format,
+    pub(super) size: Size,
+    pub(super) channel: Channel,
+    pub(super) first_label: FirstLabel,
+    /// The recipient that stays when there are fewer. It writes the texts and reports false positives.
+    pub(super) partner: Member,
+}
+
+impl Object {
+    /// The other recipient. It lists the same values, and erases from its copy.
+    pub(super) fn bystander(&self) -> Member {
+        if self.partner == Member::Lu { Member::Ee } else { Member::Lu }
+    }
+}
+
+/// What people do with an object. Actions on one value take its first, so that they meet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Action {
+    /// The first version, or the last file again.
+    Publish,
+    /// The next version or edition, with one value dropped and one added.
+    Edit,
+    /// The bystander's own feed lists the first value and those that were dropped.
+    Share,
+    Note,
+    CaseEntry,
+    /// A pin and a comment in the draft of the situation report.
+    Comment,
+    /// The same version for both recipients.
+    AddRecipient,
+    RaiseObject,
+    RaiseToRed,
+    RaiseValue,
+    FewerRecipients,
+    RemoveValue,
+    FalsePositive,
+    WithdrawError,
+    WithdrawPersonal,
+    Erase,
+    EraseAtRecipient,
+    /// The origin erases a name from the description of the object's joint case.
+    EraseFromCase,
+    Embargo,
+    Expire,
+}
+
+impl Action {
+    pub(super) const CHANGES: [Self; 6] =
+        [Self::Publish, Self::Edit, Self::Share, Self::Note, Self::CaseEntry, Self::Comment];
+    pub(super) const RESTRICTIONS: [Self; 12] = [
+        Self::RaiseObject,
+        Self::RaiseToRed,
+        Self::RaiseValue,
+        Self::FewerRecipients,
+        Self::RemoveValue,
+        Self::FalsePositive,
+        Self::WithdrawError,
+        Self::WithdrawPersonal,
+        Self::Erase,
+        Self::EraseAtRecipient,
+        Self::Embargo,
+        Self::Expire,
+    ];
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Disturbance {
+    StopOrigin,
+    StopRecipient,
+    CrashOrigin,
+    CrashRecipient,
+    // These begin with a backup, and end with a lost disk, a restore and a recovery.
+    RestoreOrigin,
+    RestoreRecipient,
+    // The disk is lost before the hub has backed up its last private openings at its peers.
+    RestoreOriginEarly,
+    // LU's policy holds or refuses all above TLP:GREEN. At the end, LU releases what it has held.
+    Review,
+    Refusal,
+    // Like a review, but LU drops what it has held.
+    Rejection,
+    // The origin has stopped all releases, and can only withdraw.
+    EmergencyStop,
+    BlockOrigin,
+    BlockRecipient,
+    SuspendOrigin,
+    SuspendRecipient,
+    RotateOrigin,
+    RotateRecipient,
+    LateMember,
+    // Embargoes end, objects expire, and withdrawn copies are destroyed.
+    DaysPass,
+}
+
+impl Disturbance {
+    /// Whether the origin acts between its beginning and its end.
+    pub(super) fn lasts(self) -> bool {
+        use Disturbance::*;
+        !matches!(
+            self,
+            StopOrigin | CrashOrigin | SuspendOrigin | RotateOrigin | RotateRecipient | LateMember | DaysPass
+        )
+    }
+
+    /// The hub that it happens to.
+    pub(super) fn member(self) -> Member {
+        use Disturbance::*;
+        match self {
+            StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin
+            | RotateOrigin | EmergencyStop | DaysPass => Member::At,
+            StopRecipient | CrashRecipient | RestoreRecipient | Review | Refusal | Rejection | BlockRecipient
+            | SuspendRecipient | RotateRecipient => Member::Lu,
+            LateMember => Member::Pt,
+        }
+    }
+
+    pub(super) fn is_restore(self) -> bool {
+        matches!(self, Self::RestoreOrigin | Self::RestoreRecipient | Self::RestoreOriginEarly)
+    }
+}
+
+/// A step that makes no sense in its place is skipped, so every part of a sequence is a sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Act(Object, Action),
+    /// Ends the disturbance before it, if any.
+    Begin(Disturbance),
+    End,
+}
+
+/// The word for a value in the text form.
+pub(super) fn word(value: &impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+fn from_word<T: ValueEnum>(word: &str) -> Result<T> {
+    T::from_str(word, false).map_err(Error::msg)
+}
+
+impl fmt::Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { number, format, size, channel, first_label, partner } = self;
+        write!(f, "{number} {} {} {} {} {}", word(format), word(size), word(channel), word(first_label), word(partner))
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Act(object, action) => write!(f, "{} {object}", word(action)),
+            Self::Begin(disturbance) => write!(f, "begin {}", word(disturbance)),
+            Self::End => write!(f, "end"),
+        }
+    }
+}
+
+impl FromStr for Step {
+    type Err = Error;
+
+    fn from_str(line: &str) -> Result<Self> {
+        match Vec::from_iter(line.split_whitespace())[..] {
+            ["end"] => Ok(Self::End),
+            ["begin", disturbance] => Ok(Self::Begin(from_word(disturbance)?)),
+            [action, number, format, size, channel, first_label, partner] => {
+                let object = Object {
+                    number: number.parse()?,
+                    format: from_word(format)?,
+                    size: from_word(size)?,
+                    channel: from_word(channel)?,
+                    first_label: from_word(first_label)?,
+                    partner: from_word(partner)?,
+                };
+                Ok(Self::Act(object, from_word(action)?))
+            }
+            _ => bail!("`{line}` is not a step"),
+        }
+    }
+}
