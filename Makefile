@@ -75,7 +75,11 @@ test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tes
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
 
 test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/run-jobs tooling slow-tests console torture simulator short-scenarios canaries oracle scenarios
+	@./.ci/run-jobs tooling slow-tests console torture simulator short-scenarios model canaries oracle scenarios
+
+.PHONY: test-model
+test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (about an hour); SEED=N varies them
+	$(CRESSET_BIN)/cresset-testnet model --triples 100 --random 20000 --seed $(or $(SEED),1)
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
 	@./.ci/setup $(call packages_of,long-scenarios console torture)

@@ -62,6 +62,7 @@ job tokens          hubs     5      "$token_packages"       "testnet/cluster/tok
 job lake            hubs     1      ""                      "./.ci/test-lake"
 job simulator       hubs     4      ""                      "./.ci/simulate"
 job short-scenarios hubs     always "$servers"              "$both_verifiers ./.ci/scenarios short"
+job model           hubs     always "postgresql"            "./.ci/test-model"
 job canaries        hubs     always "$clients"              "./.ci/test-canaries"
 job oracle          hubs     always ""                      "./.ci/oracle"
 job scenarios       hubs     always "$servers suricata"     "$both_verifiers ./.ci/scenarios always"

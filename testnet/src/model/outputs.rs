@@ -91,7 +91,7 @@ impl View {
             member: self.member,
             ceiling,
             may_read_embargoed: self.account <= Account::System && self.output != Output::MispFeed,
-            finds_leftovers: matches!(self.output, Output::Search | Output::Lookup),
+            finds_leftovers: matches!(self.output, Output::Search | Output::Lookup | Output::Taxii | Output::MispFeed),
             is_for_detection: matches!(self.output, Output::BlockList | Output::Rpz | Output::Intelmq),
         })
     }

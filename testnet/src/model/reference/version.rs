@@ -33,7 +33,7 @@ pub(in crate::model) struct Reader {
     pub(in crate::model) may_read_embargoed: bool,
     /// Whether the output leaves out false positives.
     pub(in crate::model) is_for_detection: bool,
-    /// Whether the output also finds a dropped value in a note, or in an attribute that MISP's API has marked as deleted.
+    /// Whether the output also has a dropped value in a note, or marked as deleted or revoked (`docs/reference/misp.md`).
     pub(in crate::model) finds_leftovers: bool,
 }
 
