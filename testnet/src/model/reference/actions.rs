@@ -126,6 +126,10 @@ impl ObjectState {
             Action::EraseFromCase => {
                 let name = self.case_name?;
                 require(situation.hears_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
+                // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
+                for (_, entry) in self.texts.iter_mut().filter(|(marker, _)| self.markers[marker].0 == Content::CaseEntry) {
+                    entry.holders.clear();
+                }
                 Some(Operation::Erase(Member::At, name))
             }
             Action::RaiseObject
@@ -158,9 +162,9 @@ impl ObjectState {
         let is_filtered = version.strictest_at(Member::Lu) > Some(Label::Green);
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
-            // Only a hub with an earlier version is sent what it has missed.
+            // Only a hub with an earlier version is sent what it has missed, and never TLP:RED.
             Some(Disturbance::BlockRecipient | Disturbance::SuspendRecipient) => {
-                self.holders.contains(&Member::Lu) && !self.is_withdrawn
+                self.holders.contains(&Member::Lu) && !self.is_withdrawn && version.strictest_at(Member::Lu) < Some(Label::Red)
             }
             _ => true,
         };
