@@ -22,5 +22,5 @@ pub(crate) fn about(
     let (Some(Extension(attachments)), Ok(id)) = (service, ObjectUuid::parse_hyphenated(id)) else {
         return Ok(Vec::new());
     };
-    Ok(rows(attachments, &reader.without_red(), AttachmentSelection { about: Some(id), skip: 0, limit })?)
+    Ok(rows(attachments, reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
 }

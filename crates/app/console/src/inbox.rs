@@ -60,13 +60,13 @@ async fn show(State(InboxSources { alerts, matching, queue }): State<InboxSource
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let open = |limit| AlertFilter { open: true, since: None, limit };
-        let mut escalations = alerts.escalations(reader)?;
-        let mut warnings = alerts.list(reader, &open(OPEN_ALERTS_MAX))?;
+        let mut escalations = alerts.escalations(&reader.with_red())?;
+        let mut warnings = alerts.list(&reader.with_red(), &open(OPEN_ALERTS_MAX))?;
         escalations.retain(|escalation| escalation.entry.own);
         warnings.retain(ShowAlert::awaits_acknowledgement);
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
         let waiting = queue.map(|queue| queue.waiting(reader, ROWS_MAX + 1)).transpose()?.unwrap_or_default();
-        let requests = alerts.messages(reader, &open(ROWS_MAX + 1))?;
+        let requests = alerts.messages(&reader.with_red(), &open(ROWS_MAX + 1))?;
         let mut tasks: Vec<InboxTask> = waiting.into_iter().map(InboxTask::from).collect();
         for request in requests {
             let holding = present::holding(&context, reader, &request)?;

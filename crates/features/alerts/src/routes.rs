@@ -235,7 +235,8 @@ async fn read<T: Serialize + Send + 'static>(
     work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply {
     let access = alerts.access.clone();
-    let found = read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?));
+    let found =
+        read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(work(&alerts, &reader.with_red())?));
     Ok(Json(padded_search(found).await?).into_response())
 }
 

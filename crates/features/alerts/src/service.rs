@@ -72,9 +72,9 @@ impl AlertService {
         self.changed.subscribe()
     }
 
-    /// Returns a reader with the author's permissions.
+    /// Returns a reader with the author's permissions, including TLP:RED.
     pub fn reader(&self, of: &AlertAuthor) -> Reader<'_> {
-        self.access.reader(of.principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
+        self.access.reader(of.principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive)).with_red()
     }
 
     /// Runs blocking work without acquiring a read permit, because alerts must not queue behind exports.

@@ -33,7 +33,7 @@ pub fn csv_row<const N: usize>(cells: [&str; N]) -> String {
     cells.map(quote).join(",") + "\r\n"
 }
 
-/// Returns `reader`, without access to TLP:RED if the result is exported.
-pub(crate) fn narrowed<'a>(reader: &Reader<'a>, export: Option<ResultExportFormat>) -> Reader<'a> {
-    if export.is_some() { reader.without_red() } else { reader.clone() }
+/// Returns `reader` with access to TLP:RED, unless the result is exported.
+pub(crate) fn with_red_unless_exported<'a>(reader: &Reader<'a>, export: Option<ResultExportFormat>) -> Reader<'a> {
+    if export.is_some() { reader.clone() } else { reader.with_red() }
 }

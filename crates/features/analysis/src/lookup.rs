@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError, quoted};
-use crate::export::{ResultExportFormat, csv_row, narrowed};
+use crate::export::{ResultExportFormat, csv_row};
 use crate::row::origin_country;
 
 /// Maximum number of values in one list.
@@ -82,7 +82,7 @@ pub fn look_up(
     request: &LookupRequest,
 ) -> Result<LookupTable, AnalysisError> {
     let values = request.distinct_values()?;
-    let reader = narrowed(reader, request.export).unmarked();
+    let reader = reader.unmarked();
     let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
     let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
     let found = reader.find_with(&terms, limit, |shown, matcher| {

@@ -77,7 +77,7 @@ pub fn related(
 ) -> Result<Option<RelatedObjects>, AnalysisError> {
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
     let id = id.map_err(|_| QueryError::expected("uuid", uuid, "the UUID of an object"))?;
-    let reader = reader.of_all_formats().without_red();
+    let reader = reader.of_all_formats();
     Ok(reader.get(&id)?.map(|shown| related_to(context, &reader, &shown)).transpose()?)
 }
 
@@ -100,7 +100,7 @@ pub fn related_to(
         ObjectFeature::Topic(topic) if own.get().is_some_and(|own| own.is_only_tagged(topic)) => TAG_KIND,
         _ => feature.kind(),
     };
-    let quiet = reader.of_all_formats().without_red();
+    let quiet = reader.of_all_formats().for_related_objects();
     let mut related = Vec::new();
     for CorrelationHit { object, score, shared } in hits {
         let Some(row) = ObjectRow::of(context, &quiet, &object)? else { continue };

@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, output};
+use crate::export::{ResultExportFormat, output, with_red_unless_exported};
 use crate::layer::{LayerRequest, layer};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
 use crate::profile::{ProfileRequest, SubjectProfile, profile};
@@ -97,7 +97,10 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 async fn objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let export = request.export;
-    let page = run(context, caller, output(export), request, search).await?;
+    let page = run(context, caller, output(export), request, |context, reader, request| {
+        search(context, &with_red_unless_exported(reader, request.export), request)
+    })
+    .await?;
     let mut response = respond(&page, export, SearchPage::to_csv);
     response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
     if let Some(next) = page.next.as_deref().and_then(|next| HeaderValue::from_str(next).ok()) {
@@ -119,7 +122,10 @@ async fn values(State(context): Context, caller: Caller, body: Body) -> Result<R
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let export = request.export;
-    let table = run(context, caller, output(export), request, look_up).await?;
+    let table = run(context, caller, output(export), request, |context, reader, request| {
+        look_up(context, &with_red_unless_exported(reader, request.export), request)
+    })
+    .await?;
     Ok(respond(&table, export, LookupTable::to_csv))
 }
 

@@ -239,7 +239,7 @@ impl AttachmentControlState {
         let waiting = Arc::downgrade(&request);
         let reading = blocking(move || {
             let reader = self.access.reader(AlertAuthor::operator().principal(), OutputTarget::INTERACTIVE, waiting);
-            work(&self.attachments, &reader)
+            work(&self.attachments, &reader.with_red())
         });
         reading.await.map_err(|error| match error.kind {
             ErrorKind::NotFound => {

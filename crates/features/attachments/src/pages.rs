@@ -115,7 +115,7 @@ async fn read<T: Send + 'static>(
     work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, PageError> {
     let started = Instant::now();
-    match viewer.read(move |reader| Ok(work(&attachments, &reader.without_red()))).await? {
+    match viewer.read(move |reader| Ok(work(&attachments, reader))).await? {
         Err(error) if error.kind == ErrorKind::NotFound => {
             pad_latency(started).await;
             Err(PageError::not_found())

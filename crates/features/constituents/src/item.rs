@@ -112,7 +112,6 @@ impl ConcernService {
 
     /// Returns the object's metadata, or `None` if it is hidden or entirely TLP:RED.
     pub(crate) fn head(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHead>, StoreError> {
-        let reader = reader.without_red();
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
         Ok(Some(ObjectHead {
             uuid: handle.object.uuid.hyphenated(),

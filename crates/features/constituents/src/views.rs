@@ -115,7 +115,7 @@ impl<'a> ObjectViewCache<'a> {
     }
 
     fn reader(&self, principal: Principal, output: OutputTarget) -> Reader<'a> {
-        self.access.reader(principal, output, Arc::downgrade(&self.alive)).without_red()
+        self.access.reader(principal, output, Arc::downgrade(&self.alive))
     }
 
     /// Loads the view for `who`, and returns its key in `self.subjects`, or `None` if nothing is visible.

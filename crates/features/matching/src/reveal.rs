@@ -112,7 +112,7 @@ pub fn holding(
     reader: &Reader<'_>,
     about: &ObjectUuid,
 ) -> Result<Option<LocalMatches>, ServiceError> {
-    let reader = reader.without_red().unmarked();
+    let reader = reader.for_related_objects().unmarked();
     let handle = reader.current(about)?.filter(|handle| handle.origin != me && handle.has_purpose(REVEAL_PURPOSE));
     let Some(opened) = handle.map(|handle| reader.open(&handle)).transpose()?.flatten() else { return Ok(None) };
     let schema = access.formats().schema(&opened.view().share().media_type);

@@ -110,9 +110,9 @@ impl MatchingService {
         cresset_tasks::spawn_blocking(move || work(&matching)).await.map_err(stopped)?
     }
 
-    /// Returns a reader with the access rights of `principal`.
+    /// Returns a reader with the access rights of `principal`, including TLP:RED.
     pub fn reader(&self, principal: Principal) -> Reader<'_> {
-        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
+        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive)).with_red()
     }
 
     pub(crate) fn messages(&self) -> Reader<'_> {

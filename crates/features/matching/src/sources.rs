@@ -59,7 +59,7 @@ impl MatchingService {
             return Err(ServiceError::usage(format!("the account `{setting}` is disabled"))
                 .hint("`cresset account enable` enables it"));
         }
-        Ok(reader(account.principal()).without_red())
+        Ok(reader(account.principal()))
     }
 
     /// The objects to offer, the most recently stored first.

@@ -72,7 +72,7 @@ impl ChannelSources {
     pub(crate) fn listing_reader(&self) -> Reader<'_> {
         let mut principal = self.principal.clone();
         principal.client.cleared = principal.client.kind.is_own();
-        self.access.reader(principal, OUTPUT, Arc::downgrade(&self.alive))
+        self.access.reader(principal, OUTPUT, Arc::downgrade(&self.alive)).with_red()
     }
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.

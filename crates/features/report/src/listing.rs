@@ -67,13 +67,12 @@ impl ReportObjectPage {
         page: usize,
     ) -> Result<Self, ServiceError> {
         let countries = HubCountries::of(&context.hub);
-        let reader = reader.without_red();
         let page = page.max(1);
         let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
         for (fact, indicators) in selection.facts(counted, &countries, context.hub.now().0) {
             if listing.total / PAGE_SIZE + 1 == page {
                 let country = countries.get(fact.source.hub).map(str::to_owned);
-                let object = ListedObject::of(context, &reader, fact)?;
+                let object = ListedObject::of(context, reader, fact)?;
                 listing.objects.extend(object.map(|object| ListedObject { country, indicators, ..object }));
             }
             listing.total += 1;

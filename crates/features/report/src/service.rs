@@ -226,7 +226,7 @@ impl ReportService {
         let waiting = Arc::downgrade(&request);
         let read = move || {
             let _permit = permit;
-            work(&reports, reports.context.access.reader(principal, OUTPUT, waiting).without_red())
+            work(&reports, reports.context.access.reader(principal, OUTPUT, waiting))
         };
         cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }

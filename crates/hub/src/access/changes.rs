@@ -171,6 +171,7 @@ impl Reader<'_> {
         let mut inputs = codec::encode(&(self.decider.engine.bundles(), roster, &self.decider.client, self.surface()));
         inputs.extend(self.principal().assets.iter().flat_map(|assets| assets.digest()));
         inputs.extend(self.decider.output.is_assistant().then_some(1_u8));
+        inputs.extend(self.decider.includes_red.then_some(2_u8));
         HEXLOWER.encode(domain::NATIVE.digest(&[&inputs]).get(..8).unwrap_or_default())
     }
 }

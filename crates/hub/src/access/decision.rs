@@ -55,6 +55,8 @@ pub(crate) struct AccessDecider<'a> {
     pub(super) engine: Arc<Engine>,
     pub(super) client: Client,
     pub(super) output: OutputTarget,
+    /// Whether the caller has asked for TLP:RED. Policy still decides who may see it.
+    pub(super) includes_red: bool,
     pub(super) ignores_pap: bool,
     /// Whether policy must also permit the `train` action.
     pub(super) is_training: bool,
@@ -373,7 +375,7 @@ impl AccessDecider<'_> {
         for turn in [class.not_before, class.destroy_by].into_iter().flatten().filter(|time| *time > situation.now) {
             self.expires.fetch_min(turn.0, Ordering::Relaxed);
         }
-        if !self.output.admits(class, situation.now) {
+        if (class.tlp == Tlp::Red && !self.includes_red) || !self.output.admits(class, situation.now) {
             return None;
         }
         let class = class.clone();

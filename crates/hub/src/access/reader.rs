@@ -41,6 +41,8 @@ pub struct AuthorisedView {
 }
 
 /// Reads for one principal and output, under the policy that was in force when it was made. Every call blocks.
+///
+/// It excludes TLP:RED, even for a cleared person, unless its caller [asks for it](Self::with_red).
 #[derive(Clone)]
 pub struct Reader<'a> {
     pub(super) access: &'a AccessService,
@@ -102,6 +104,7 @@ impl AccessService {
             engine: self.policy.current(),
             client: principal.client.clone(),
             output,
+            includes_red: false,
             ignores_pap: false,
             is_training: false,
             boundary: None,
@@ -129,11 +132,13 @@ impl Reader<'_> {
         Self { media_type: None, ..self.clone() }
     }
 
-    /// Returns a copy of this reader that uses the current policy.
+    /// Returns a copy of this reader that uses the current policy, and differs in nothing else.
     pub fn refreshed(&self) -> Self {
-        let mut reader = self.access.reader(self.principal.clone(), self.output(), self.request.clone());
-        reader.decider.is_training = self.decider.is_training;
-        Self { media_type: self.media_type, ..reader }
+        let mut reader = self.clone();
+        reader.decider.engine = self.access.policy.current();
+        reader.decider.confirmations = Arc::default();
+        reader.decider.expires = Arc::new(AtomicU64::new(u64::MAX));
+        reader
     }
 
     /// Returns a copy that also reads data which the principal may see, but PAP excludes from this surface. Use it only to detect
@@ -173,10 +178,18 @@ impl Reader<'_> {
         reader
     }
 
-    /// Returns a copy without the principal's TLP:RED clearance, for pages that open TLP:RED only on request.
-    pub fn without_red(&self) -> Self {
+    /// Returns a copy that also sees TLP:RED, if policy permits that for the principal and the output. Opening it is logged.
+    pub fn with_red(&self) -> Self {
         let mut reader = self.clone();
-        reader.decider.client.cleared = false;
+        reader.decider.includes_red = true;
+        reader
+    }
+
+    /// Returns a copy for what is shown beside the requested object, such as related objects and scores. Neither a
+    /// [request for TLP:RED](Self::with_red) nor [authorship](Self::as_author) extends to those.
+    pub fn for_related_objects(&self) -> Self {
+        let mut reader = self.as_author(false);
+        reader.decider.includes_red = false;
         reader
     }
 

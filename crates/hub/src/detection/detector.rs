@@ -281,7 +281,7 @@ impl<'a> IndicatorAssessor<'a> {
 
     fn read_source(&self, object: &ObjectUuid) -> Result<Option<ReportSource>, StoreError> {
         // TLP:RED is decrypted only on request, and must not affect the score of a value that is shared more widely.
-        let reader = self.reader.without_red().unmarked();
+        let reader = self.reader.for_related_objects().unmarked();
         let Some(handle) = reader.current(object)? else { return Ok(None) };
         let reported = reader.reported_at(&handle)?;
         let make = |authorised: AuthorisedView| {

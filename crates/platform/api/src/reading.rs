@@ -37,7 +37,7 @@ pub async fn read_as_account<T: Send + 'static>(
     let waiting = Arc::downgrade(&request);
     blocking(move || {
         let _permit = permit;
-        output.lane().run(|| work(&context, &context.access.reader(principal, output, waiting).without_red()))
+        output.lane().run(|| work(&context, &context.access.reader(principal, output, waiting)))
     })
     .await
 }

@@ -110,7 +110,8 @@ async fn own_entry(alerts: &Arc<AlertService>, viewer: &Viewer, id: &str) -> Res
     viewer.require_operator()?;
     let id = object_id(id)?;
     let alerts = alerts.clone();
-    let entry = viewer.read(move |reader| alerts.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
+    let entry =
+        viewer.read(move |reader| alerts.entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.own { Ok(entry) } else { Err(PageError::forbidden("Only the hub that sent an alert can change it.")) }
 }
 

@@ -37,7 +37,8 @@ pub(super) async fn show(
 ) -> PageResult {
     let id = object_id(&id)?;
     let listed = alerts.clone();
-    let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
+    let entry =
+        viewer.read(move |reader| listed.entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
         let page = viewer.page(navigation::ALERTS, entry.title());
         return render(&DetailPage { page, entry, detail: None, map: None, related: Vec::new(), attached: Vec::new() });
@@ -73,7 +74,7 @@ async fn opened(alerts: Arc<AlertService>, files: AttachmentsExtension, viewer: 
     let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
     let reading = viewer.read(move |reader| {
-        let detail = alerts.show(reader, &id)?.ok_or_else(PageError::not_found)?;
+        let detail = alerts.show(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
         let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
         let related = ids.filter_map(|id| present::reference(reader, id).transpose()).collect::<Result<Vec<_>, _>>()?;
         let attached = attachments::about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;

@@ -24,7 +24,7 @@ pub(super) async fn show(State(alerts): Alerts, viewer: Viewer, query: FormField
     let page = viewer.page(navigation::ALERTS, "Alerts");
     let open = !query.has("show", "all");
     let filter = AlertFilter { open, since: None, limit: ROWS_MAX + 1 };
-    let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
+    let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;
     let is_cut = entries.len() > ROWS_MAX;
     entries.truncate(ROWS_MAX);
     render(&ListPage { page, tab: if open { "open" } else { "all" }, entries, is_cut })

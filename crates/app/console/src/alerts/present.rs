@@ -124,7 +124,7 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
 pub(crate) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
     let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
-    let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let Some(grant) = reader.with_red().visibility(&handle)?.grant() else { return Ok(None) };
     let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
     let is_red = grant.strictest_tlp() == Tlp::Red;
     let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };

@@ -45,7 +45,10 @@ struct ThreadPage {
 pub(super) async fn list(State(alerts): Alerts, viewer: Viewer) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Alerts");
     let filter = AlertFilter { limit: ROWS_MAX, ..AlertFilter::default() };
-    render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
+    render(&ListPage {
+        page,
+        messages: viewer.read(move |reader| Ok(alerts.messages(&reader.with_red(), &filter)?)).await?,
+    })
 }
 
 /// Shows the form, prefilled from the query parameters `about`, `unit` and `kind`.
@@ -110,7 +113,7 @@ async fn thread_page(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form:
     let mut page = viewer.page(navigation::ALERTS, "");
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
-        let messages = alerts.thread(reader, &id)?;
+        let messages = alerts.thread(&reader.with_red(), &id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
         let subject = first.about.as_deref().map(|about| present::reference(reader, about)).transpose()?.flatten();

@@ -30,11 +30,11 @@ pub(crate) struct NotesCard {
 impl askama::filters::HtmlSafe for NotesCard {}
 
 impl NotesCard {
-    /// `reader` has all of the viewer's rights. TLP:RED notes are only announced.
+    /// TLP:RED notes are only announced.
     pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
         let hub = &viewer.context().hub;
         let id = shown.handle().object.uuid;
-        let list = notes(hub, &reader.without_red(), &id)?;
+        let list = notes(hub, reader, &id)?;
         let is_content = !shown.handle().is_reference() && !is_annotation_event(&id);
         Ok(Self {
             page: viewer.page(navigation::CASES, ""),

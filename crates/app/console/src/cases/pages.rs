@@ -59,7 +59,7 @@ struct NotesPage {
 pub(super) async fn list(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
     let shows_closed = query.has("show", "all");
     let filter = CaseFilter { open: !shows_closed, limit: ROWS_MAX };
-    let list = viewer.read(move |reader| Ok(alerts.cases(reader, &filter)?)).await?;
+    let list = viewer.read(move |reader| Ok(alerts.cases(&reader.with_red(), &filter)?)).await?;
     render(&ListPage { page: viewer.page(navigation::CASES, "Cases"), list, shows_closed })
 }
 
@@ -130,7 +130,7 @@ fn draw_notes(
 
 fn label(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
     let Some(handle) = reader.current(id)? else { return Ok(None) };
-    Ok(reader.visibility(&handle)?.grant().map(|grant| grant.strictest_tlp()))
+    Ok(reader.with_red().visibility(&handle)?.grant().map(|grant| grant.strictest_tlp()))
 }
 
 /// The objects of a case, each once.
@@ -141,7 +141,7 @@ fn objects(detail: &CaseDetail) -> Vec<&LinkedObject> {
 
 impl RedContent {
     fn reader<'a>(self, reader: &Reader<'a>) -> Reader<'a> {
-        if self == Self::Opened { reader.clone() } else { reader.without_red() }
+        if self == Self::Opened { reader.with_red() } else { reader.clone() }
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
     let id = object_id(&uuid)?;
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
-        let shown = reader.without_red().get(&id)?;
+        let shown = reader.get(&id)?;
         shown.map(|shown| file(context.access.formats(), shown, request.text("as"))).transpose()
     });
     let Some((name, content)) = read.await? else {

@@ -26,7 +26,7 @@ impl TitledObject {
         let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
         let tlp = grant.strictest_tlp();
-        let quiet = reader.without_red();
+        let quiet = reader.for_related_objects();
         let open = if tlp == Tlp::Red { quiet.superseded_grant(&handle)? } else { Some(grant) };
         let title = match &open {
             Some(open) => quiet.describe(&handle, open)?.title.filter(|it| !it.is_empty()).unwrap_or(UNTITLED),

@@ -102,25 +102,25 @@ async fn page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult 
     let person = viewer.clone();
     let read = viewer.read(move |reader| {
         let Some(handle) = reader.current(&id)? else { return Ok(None) };
-        let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+        let with_red = reader.with_red();
+        let Some(grant) = with_red.visibility(&handle)?.grant() else { return Ok(None) };
         if handle.media_type() == Some(ALERT_MEDIA_TYPE) && !request.as_parts {
             return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
         }
         let has_red = grant.strictest_tlp() == Tlp::Red;
-        let quiet = reader.without_red();
         if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !request.as_parts && !has_red {
             return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
         }
         let request = ObjectRequest { opens_red: has_red && request.opens_red, ..request };
-        let shown = if request.opens_red { reader.open(&handle)? } else { quiet.open(&handle)? };
+        let shown = if request.opens_red { with_red.open(&handle)? } else { reader.open(&handle)? };
         let overview = shown.as_ref().filter(|_| !request.as_parts);
         if let Some(path) =
-            overview.filter(|_| !request.opens_red).map(|it| own_page(&quiet, it)).transpose()?.flatten()
+            overview.filter(|_| !request.opens_red).map(|it| own_page(reader, it)).transpose()?.flatten()
         {
             return Ok(Some(Redirect::to(&path).into_response()));
         }
         let notes = overview.map(|shown| NotesCard::new(&person, reader, shown)).transpose()?;
-        let reader = if request.opens_red { reader } else { &quiet };
+        let reader = if request.opens_red { &with_red } else { reader };
         let related =
             shown.as_ref().filter(|_| !request.as_parts).map(|shown| RelatedObjectsCard::new(&person, reader, shown));
         let related = related.transpose()?;

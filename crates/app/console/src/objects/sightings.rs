@@ -81,8 +81,8 @@ pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fiel
     let context = viewer.context().clone();
     let opens_red = fields.has("open", "yes");
     let done = viewer.read(move |reader| {
-        let quiet = reader.without_red();
-        let reader = if opens_red { reader } else { &quiet };
+        let with_red = reader.with_red();
+        let reader = if opens_red { &with_red } else { reader };
         let shown = reader.get(&event)?.ok_or_else(PageError::not_found)?;
         if !shown.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
             return Err(PageError::not_found());

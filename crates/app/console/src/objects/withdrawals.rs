@@ -175,7 +175,7 @@ fn name(
     reader: &Reader<'_>,
     id: &ObjectUuid,
 ) -> Result<Option<TitledObject>, PageError> {
-    let Some(mut named) = TitledObject::new(reader, id)? else { return Ok(None) };
+    let Some(mut named) = TitledObject::new(&reader.with_red(), id)? else { return Ok(None) };
     if named.handle.is_withdrawn && register.is_held(id)? {
         named.title = "Object under legal hold".to_owned();
     }

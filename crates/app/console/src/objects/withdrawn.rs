@@ -22,7 +22,7 @@ pub(super) fn to_unblock(
     reader: &Reader<'_>,
     newest: &ObjectHandle,
 ) -> Result<Vec<(String, String)>, StoreError> {
-    let shown = if newest.is_withdrawn { reader.without_red().open_superseded(newest)? } else { None };
+    let shown = if newest.is_withdrawn { reader.open_superseded(newest)? } else { None };
     let Some(shown) = shown else { return Ok(Vec::new()) };
     let detected = indicators(units::schema(context, &shown), shown.view()).filter(|it| it.to_detect);
     let distinct = BTreeSet::from_iter(detected.map(|it| (it.type_name, shortened(&it.value, VALUE_CHARS_MAX))));

@@ -77,14 +77,15 @@ impl PendingDocumentReader {
             let title = title(self.access.formats().schema(&view.share().media_type), view.units());
             Some(PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
         };
-        let open = reader.without_red().derive_from_draft(&object.handle, || Ok(load()), make)?;
+        let open = reader.derive_from_draft(&object.handle, || Ok(load()), make)?;
         if open.as_ref().is_some_and(|line| line.is_whole) {
             return Ok(open.as_deref().cloned());
         }
         if !reader.principal().client.cleared && !object.is_by(reader) {
             return Ok(None);
         }
-        let grant = load().and_then(|whole| reader.as_author(object.is_by(reader)).draft_grant(&object.handle, &whole));
+        let grant = load()
+            .and_then(|whole| reader.with_red().as_author(object.is_by(reader)).draft_grant(&object.handle, &whole));
         let title = open.map_or_else(|| CLOSED_TITLE.to_owned(), |line| line.title.clone());
         let tlp = grant.filter(|grant| grant.shows_all()).map(|grant| grant.strictest_tlp());
         Ok(tlp.map(|tlp| PendingObjectSummary { title, tlp, is_whole: true }))
@@ -98,7 +99,7 @@ impl UnpublishedObject {
         reader: &Reader<'_>,
         whole: VerifiedView,
     ) -> Result<Option<AuthorisedView>, ServiceError> {
-        let shown = reader.as_author(self.is_by(reader)).open_draft(&self.handle, whole)?;
+        let shown = reader.with_red().as_author(self.is_by(reader)).open_draft(&self.handle, whole)?;
         Ok(shown.filter(|shown| shown.grant().shows_all()))
     }
 

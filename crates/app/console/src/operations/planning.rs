@@ -81,7 +81,8 @@ impl ConsoleReleasePlanner {
             plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected)
         {
             let Some(view) = self.plans.object(&plan, whole).open(reader, whole.clone())? else { return Ok(None) };
-            is_author_only |= !reader.draft_grant(view.handle(), whole).is_some_and(|grant| grant.shows_all());
+            is_author_only |=
+                !reader.with_red().draft_grant(view.handle(), whole).is_some_and(|grant| grant.shows_all());
             let not_released = not_released.clone();
             let warnings = [visible_changes(reader, affected)?, warnings.clone()].concat();
             objects.push(PlannedObject { view, hubs: self.hubs(&engine, &planned.table), not_released, warnings });
@@ -269,7 +270,7 @@ impl ConsoleReleasePlanner {
     fn check_replaces_nothing_hidden(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
         for object in &plan.objects {
             let Some(stored) = reader.current(&object.table.object)? else { continue };
-            if !matches!(reader.visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all()) {
+            if !matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all()) {
                 let uuid = object.table.object.hyphenated();
                 return Err(ServiceError::usage(format!("your account cannot release an object with the UUID {uuid}"))
                     .hint("ask a colleague, or use `cresset publish`"));
@@ -350,7 +351,7 @@ fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<V
     let is_visible = |uuid: &str| -> Result<bool, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
         let Some(stored) = reader.current(&uuid)? else { return Ok(false) };
-        Ok(matches!(reader.visibility(&stored)?, Visibility::Visible(_)))
+        Ok(matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(_)))
     };
     let mut sentences = Vec::new();
     for object in affected {

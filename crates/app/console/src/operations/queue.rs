@@ -79,7 +79,7 @@ impl DecisionQueues {
         let Some(summary) = self.line(reader, &item)? else { return Ok(None) };
         let view = match (&item.entry, self.object(&item).zip(self.load(&item))) {
             (QueuePayload::Received(case), _) => {
-                self.reviews.handle(case)?.map_or(Ok(None), |handle| reader.open(&handle))?
+                self.reviews.handle(case)?.map_or(Ok(None), |handle| reader.with_red().open(&handle))?
             }
             (_, Some((object, whole))) => object.open(reader, whole)?,
             (_, None) => None,
@@ -207,10 +207,9 @@ impl DecisionQueues {
         case: &ReceivedCase,
     ) -> Result<Option<PendingSummary>, ServiceError> {
         let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
-        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
-        let quiet = reader.without_red();
-        let title = match quiet.superseded_grant(&handle)? {
-            Some(open) => quiet.describe(&handle, &open)?.title.unwrap_or_default().to_owned(),
+        let Some(grant) = reader.with_red().superseded_grant(&handle)? else { return Ok(None) };
+        let title = match reader.superseded_grant(&handle)? {
+            Some(open) => reader.describe(&handle, &open)?.title.unwrap_or_default().to_owned(),
             None => CLOSED_TITLE.to_owned(),
         };
         let snapshot = self.documents.publisher.membership.snapshot();

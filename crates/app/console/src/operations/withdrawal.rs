@@ -40,7 +40,7 @@ impl WithdrawalRegister {
     ) -> Result<(), ServiceError> {
         let newest = reader.versions(object)?.pop().filter(|newest| newest.origin == self.hub);
         // Accept an object that is already withdrawn, because its withdrawal can be raised to a stricter class.
-        if newest.map_or(Ok(None), |newest| reader.superseded_grant(&newest))?.is_none() {
+        if newest.map_or(Ok(None), |newest| reader.with_red().superseded_grant(&newest))?.is_none() {
             return Err(ServiceError::not_found_text(
                 "this hub has published no such object that your account may see",
             ));
@@ -126,7 +126,7 @@ impl WithdrawalRegister {
     /// TLP:RED clearance.
     fn could_see(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let Some(newest) = reader.versions(object)?.pop() else { return Ok(false) };
-        if reader.superseded_grant(&newest)?.is_some() {
+        if reader.with_red().superseded_grant(&newest)?.is_some() {
             return Ok(true);
         }
         let cases = self.withdrawals.cases_of(object)?;

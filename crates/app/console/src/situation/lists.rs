@@ -124,7 +124,7 @@ pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewe
     let since = wanted.max((page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S);
     let prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });
     let filter = AlertFilter { open: false, since: Some(since), limit: LIMIT_MAX };
-    let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
+    let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;
     entries.sort_by_key(|entry| {
         (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
     });

@@ -67,7 +67,8 @@ async fn show(
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
     let reading = viewer.read(move |reader| {
         let filter = AlertFilter { open: true, since: None, limit: SEARCHED_MAX };
-        let all = if reader.principal().client.cleared { alerts.list(reader, &filter)? } else { Vec::new() };
+        let all =
+            if reader.principal().client.cleared { alerts.list(&reader.with_red(), &filter)? } else { Vec::new() };
         let warnings = open_warnings(&alerts, reader)?;
         let mut attached = BTreeSet::new();
         let has_sensor = |entry: &&AlertEntry| entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());

@@ -27,7 +27,7 @@ pub(super) struct StoredEvent {
 impl StoredEvent {
     /// Fails unless the reader sees all of the event. Reading TLP:RED is logged.
     pub(super) fn load(context: &GatewayContext, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Self, PageError> {
-        let shown = reader.get(id)?.ok_or_else(PageError::not_found)?;
+        let shown = reader.with_red().get(id)?.ok_or_else(PageError::not_found)?;
         let refusal = || {
             PageError::bad_request("This object cannot be corrected here.").hint(
                 "The editor takes this hub's own MISP events, if you may see all of them. Release a corrected file.",

@@ -78,7 +78,7 @@ pub(super) async fn add_note(State((alerts, operations)): Services, viewer: View
         let note = NoteForm { about, text: prose(&fields, "text"), object, label, replaces };
         let alerts = alerts.clone();
         let planned = viewer.read(move |reader| {
-            let draft = alerts.draft_note(reader, &note);
+            let draft = alerts.draft_note(&reader.with_red(), &note);
             Ok(draft.and_then(|draft| dry_run(&operations, reader, draft, None).map_err(AlertError::from)))
         });
         match planned.await? {
@@ -104,7 +104,7 @@ async fn note_page(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields)
             return Err(PageError::not_found());
         }
         let filter = CaseFilter { open: true, ..CaseFilter::default() };
-        let cases = if subject.is_none() { alerts.cases(reader, &filter)?.cases } else { Vec::new() };
+        let cases = if subject.is_none() { alerts.cases(&reader.with_red(), &filter)?.cases } else { Vec::new() };
         Ok((subject, added, cases))
     });
     let (subject, added, cases) = read.await?;

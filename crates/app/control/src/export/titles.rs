@@ -37,6 +37,7 @@ impl TitlesFile {
         let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise);
         let request = Arc::new(());
         let reader = access.reader(internal_principal("export --titles", client), output, Arc::downgrade(&request));
+        let reader = if wanted == TitleSelection::WithRed { reader.with_red() } else { reader };
         let mut file = Self::default();
         for object in objects {
             let Some(handle) = reader.current(object)? else { continue };

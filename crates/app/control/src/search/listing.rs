@@ -69,8 +69,7 @@ impl BlockListExplainer {
         let guard = self.context.publisher.benign.guard();
         let request = Arc::new(());
         let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
-        // Reading TLP:RED would be logged as if the account had done it.
-        let reader = self.context.access.reader(principal, output, Arc::downgrade(&request)).without_red();
+        let reader = self.context.access.reader(principal, output, Arc::downgrade(&request));
         let detector =
             IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
 

@@ -50,7 +50,7 @@ pub fn notes(hub: &HubInfo, reader: &Reader<'_>, about: &ObjectUuid) -> Result<O
 
 /// Whether any of the notes on an object that the reader may see is TLP:RED. It opens no note, so no read is logged.
 pub fn has_red_notes(reader: &Reader<'_>, about: &ObjectUuid) -> Result<bool, ServiceError> {
-    Ok(annotations(reader, about)?.iter().any(|event| event.grant.strictest_tlp() == Tlp::Red))
+    Ok(annotations(&reader.with_red(), about)?.iter().any(|event| event.grant.strictest_tlp() == Tlp::Red))
 }
 
 /// The object that `note` is about. `None` if the reader may not see that object, or if `note` is not a single note or addition.
@@ -168,7 +168,7 @@ fn is_single(event: &Value) -> bool {
 fn linked(hub: &HubInfo, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<LinkedObject>, ServiceError> {
     let Some(VisibleObject { handle, grant }) = visible(reader, id)? else { return Ok(None) };
     // Opening TLP:RED is logged and needs an explicit request, so such an object is listed without its title.
-    let quiet = reader.without_red();
+    let quiet = reader.for_related_objects();
     let title = match quiet.visibility(&handle)?.grant() {
         Some(open) => quiet.describe(&handle, &open)?.title.unwrap_or_default().to_owned(),
         None => String::new(),

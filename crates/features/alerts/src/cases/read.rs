@@ -51,7 +51,7 @@ impl AlertService {
         }
         listed.sort_by_key(|(updated, _)| Reverse(*updated));
         let limit = filter.limit.min(CASES_MAX);
-        let quiet = reader.without_red();
+        let quiet = reader.for_related_objects();
         let mut cases = Vec::new();
         for (updated, case) in listed {
             let event = quiet.open(&case.handle)?.and_then(|shown| event_of(&shown)).unwrap_or_default();

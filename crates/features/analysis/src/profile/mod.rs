@@ -54,8 +54,7 @@ pub fn profile(
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
-    // Exclude TLP:RED: it is opened only on request, and must not leak through the profile of a more widely shared value.
-    let reader = &reader.of_all_formats().without_red().unmarked();
+    let reader = &reader.of_all_formats().unmarked();
     let catalogue = ReferenceStore::new(context).catalogue()?;
     let terms = subject.terms(&catalogue);
     let topic_terms = [Vec::from_iter(terms.iter().filter(|term| !matches!(term, SearchTerm::Words(_))).cloned())];

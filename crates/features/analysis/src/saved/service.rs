@@ -52,7 +52,7 @@ impl SavedSearches {
         }
         let include_red = request.include_red;
         let trial = SearchRequest { limit: Some(1), ..conditions.clone() };
-        let as_prefixes = search(&self.context, &narrowed(reader, include_red), &trial)?.as_prefixes;
+        let as_prefixes = search(&self.context, &search_reader(reader, include_red), &trial)?.as_prefixes;
         let mut stored = StoredSearch {
             id: uuid::Uuid::new_v4().to_string(),
             name: Some(request.name.trim())
@@ -129,7 +129,7 @@ impl SavedSearches {
         after: Option<TimePosition>,
         limit: usize,
     ) -> Result<Vec<(TimePosition, ObjectSearchHit)>, AnalysisError> {
-        let scan = ObjectScan::new(&self.context, &narrowed(reader, stored.include_red), &stored.search)?;
+        let scan = ObjectScan::new(&self.context, &search_reader(reader, stored.include_red), &stored.search)?;
         let mode = if stored.as_prefixes { MatchMode::Prefixes } else { MatchMode::Words };
         let floor = stored.floor();
         let skip = stored.read.iter().map(String::as_str).filter_map(decode_position).collect();
@@ -152,8 +152,8 @@ impl GatewayData for SavedSearches {
     }
 }
 
-fn narrowed<'a>(reader: &Reader<'a>, include_red: bool) -> Reader<'a> {
-    if include_red { reader.clone() } else { reader.without_red() }
+fn search_reader<'a>(reader: &Reader<'a>, include_red: bool) -> Reader<'a> {
+    if include_red { reader.with_red() } else { reader.clone() }
 }
 
 /// The part of a request that selects objects, whenever they arrive.

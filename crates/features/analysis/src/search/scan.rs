@@ -19,7 +19,6 @@ use super::request::SearchRequest;
 use super::snippet::Snippet;
 use super::text::{self, SearchTextCondition};
 use crate::error::{AnalysisError, QueryError};
-use crate::export::narrowed;
 use crate::reference::{ReferenceCatalogue, ReferenceStore};
 use crate::row::ObjectRow;
 
@@ -48,7 +47,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
     ) -> Result<Self, AnalysisError> {
         Ok(Self {
             context,
-            reader: narrowed(reader, request.export),
+            reader: reader.clone(),
             request,
             conditions: text::read(&request.text)?,
             catalogue: ReferenceStore::new(context).catalogue()?,

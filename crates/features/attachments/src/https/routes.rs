@@ -146,8 +146,10 @@ async fn read<T: Send + 'static>(
 ) -> Result<T, HttpError> {
     let started = Instant::now();
     let attachments = routes.attachments.clone();
-    let found =
-        read_as(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| work(&attachments, reader)).await;
+    let found = read_as(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| {
+        work(&attachments, &reader.with_red())
+    })
+    .await;
     // The response time must not distinguish a hidden attachment from an absent one.
     if found.as_ref().is_err_and(HttpError::is_not_found) {
         pad_latency(started).await;

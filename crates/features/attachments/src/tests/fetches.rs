@@ -94,7 +94,7 @@ mod slow {
 
         let reads = || receiver.access.records(0, usize::MAX).unwrap().len();
         let before = reads();
-        let uncleared = receiver.reader().without_red();
+        let uncleared = receiver.reader().for_related_objects();
         assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.open(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.drop_copy(&uncleared, &red)), Some(ErrorKind::NotFound));

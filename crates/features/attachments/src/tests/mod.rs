@@ -153,7 +153,7 @@ impl Side {
         let account = AccountId::of_connector("a test");
         let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
         let principal = Principal { account, organisation: ObjectUuid([1; 16]), client, assets: None };
-        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.request))
+        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.request)).with_red()
     }
 
     fn path(&self, kind: FileStage, id: &ObjectUuid) -> PathBuf {

@@ -38,7 +38,7 @@ fn held_by(peer: &GatewayContext) -> String {
     let principal =
         Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client, assets: None };
     let request = Arc::new(());
-    let reader = peer.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
+    let reader = peer.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red();
     let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());
     shown.map(|shown| String::from_utf8(CsafFormat.rebuild(shown.view()).unwrap()).unwrap()).collect()
 }

@@ -129,7 +129,7 @@ async fn decide(
 }
 
 async fn overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: FormFields) -> PageResult {
-    let mut overview = viewer.read(move |reader| Ok(matching.overview(&reader.without_red(), ROWS_MAX)?)).await?;
+    let mut overview = viewer.read(move |reader| Ok(matching.overview(reader, ROWS_MAX)?)).await?;
     if !viewer.may_act() {
         overview.queries.clear();
     }

@@ -112,6 +112,8 @@ impl MispEventService {
     }
 
     /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::permit) while using it.
+    ///
+    /// The API has no step that opens TLP:RED, so each request of a cleared person asks for it.
     pub(crate) fn reader<'a>(
         &'a self,
         account: &'a Account,
@@ -121,7 +123,7 @@ impl MispEventService {
         EventReader {
             events: self,
             account,
-            objects: self.access.reader(account.principal(), output, request).of_format(MISP_MEDIA_TYPE),
+            objects: self.access.reader(account.principal(), output, request).with_red().of_format(MISP_MEDIA_TYPE),
             local_tags: self.local_tags.of(&account.organisation.uuid),
             of_annotations: false,
             server_formats: None,

@@ -41,7 +41,7 @@ impl EventReader<'_> {
         let reader = self.with_other_formats();
         let handle = if matches!(event, EventView::Small(_)) { reader.handle(event.uuid())? } else { None };
         // Exclude TLP:RED, so that reopening the event does not add a second access log entry.
-        let shown = handle.map_or(Ok(None), |handle| reader.objects.without_red().open(&handle))?;
+        let shown = handle.map_or(Ok(None), |handle| reader.objects.for_related_objects().open(&handle))?;
         shown.map_or_else(|| Ok(RelatedEvents::default()), |shown| self.related_to(&shown))
     }
 
@@ -51,7 +51,7 @@ impl EventReader<'_> {
             return Ok(related);
         }
         // Authorship of this event must not grant extra access to related events.
-        let objects = self.objects.as_author(false).of_all_formats().without_red();
+        let objects = self.objects.of_all_formats().for_related_objects();
         let reader = Self { objects, adds_related: false, ..self.clone() };
         // As in MISP, only values correlate.
         for hit in reader.objects.related(shown, &self.events.benign.guard())?.hits {

@@ -108,7 +108,7 @@ impl Reader<'_> {
         let is_indexing = self.access.is_indexing();
         let values: &[_] = if self.access.catalog.is_indexing() { &[] } else { selection.values.as_slice() };
 
-        let reader = self.of_all_formats().without_red();
+        let reader = self.of_all_formats().for_related_objects();
         let by_value = FeatureHolders::find(&reader, subject.handle().object.uuid, values)?;
         let by_name = NameHolders::find(&reader, subject.handle(), if is_indexing { &[] } else { names.as_slice() })?;
         let techniques = selection.techniques.iter().map(|(key, topic)| (topic, vec![*key]));

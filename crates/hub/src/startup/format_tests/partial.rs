@@ -85,7 +85,7 @@ async fn a_partial_view_equals_the_filtered_whole_view() {
             let has_assets = assets.is_some();
             let principal =
                 Principal { account: AccountId::generate().unwrap(), organisation: uuid(0), client, assets };
-            let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
+            let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red();
             let whole = reader.get(&uuid(EVENT)).unwrap().unwrap();
             sizes.insert(whole.view().units().values());
             // The second version adds 10 and 401, and drops 20.
@@ -115,7 +115,7 @@ async fn the_beginning_does_not_tell_whether_anything_is_hidden() {
         let client = Client { cleared: is_cleared, ..Client::new(ClientKind::Person) };
         let principal =
             Principal { account: AccountId::generate().unwrap(), organisation: uuid(0), client, assets: None };
-        let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
+        let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red();
         let whole = reader.get(&uuid(EVENT)).unwrap().unwrap();
         assert_eq!(whole.grant().shows_all(), is_cleared);
         assert_eq!(reader.open_superseded_heading(whole.handle()).unwrap().unwrap().is_partial(), is_cleared);

@@ -8,7 +8,7 @@ use cresset_ui::{FormFields, PageError, Viewer, file_response};
 use serde::Serialize;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::export::{ResultExportFormat, output};
+use crate::export::{ResultExportFormat, output, with_red_unless_exported};
 use crate::search::{SearchRequest, SearchSortOrder};
 
 /// The conditions and the order that a form gives. A person reads the result, so the best match comes first by default.
@@ -43,8 +43,10 @@ pub(super) async fn ask<T: Send + 'static>(
 ) -> Result<Result<T, QueryError>, PageError> {
     let context = viewer.context().clone();
     let with_red = form.has("red", "yes");
-    let answer = viewer.read_for(output(export(form)), move |reader| {
-        match question(&context, &if with_red { reader.clone() } else { reader.without_red() }) {
+    let export = export(form);
+    let answer = viewer.read_for(output(export), move |reader| {
+        let reader = if with_red { with_red_unless_exported(reader, export) } else { reader.clone() };
+        match question(&context, &reader) {
             Ok(answer) => Ok(Ok(answer)),
             Err(AnalysisError::Query(fault)) => Ok(Err(fault)),
             Err(AnalysisError::Store(error)) => Err(error.into()),

@@ -94,7 +94,7 @@ pub(super) async fn find(viewer: Viewer, mut form: FormFields) -> PageResult {
     }
     let mut page = TextSearchPage::new(&viewer, form, answer);
     if page.is_cleared && page.is_start() {
-        page.closed = viewer.read(|reader| Ok(newest_red(reader)?)).await?;
+        page.closed = viewer.read(|reader| Ok(newest_red(&reader.with_red())?)).await?;
     }
     render_with(page.form.status(), &page)
 }

@@ -43,7 +43,8 @@ fn update(hub: &TestGateway) {
 fn readers<'h>(hub: &'h TestGateway, request: &Arc<()>) -> Vec<Reader<'h>> {
     let accounts = hub.context.accounts.snapshot();
     let principals = Vec::from_iter(accounts.all().map(|account| account.principal()));
-    let reader = |principal| hub.context.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(request));
+    let reader =
+        |principal| hub.context.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(request)).with_red();
     principals.into_iter().map(reader).collect()
 }
 
@@ -121,7 +122,8 @@ async fn a_scan_opens_nothing_and_decides_once_for_equal_objects_and_red_is_logg
     let catalog = &hub.hub.services.catalog;
     let before = settled_counters(catalog).await;
     let mut rows = 0;
-    let rest = cleared.without_red().scan_extracts::<Values>(UnixSeconds(0), |_, found| rows += found.len()).unwrap();
+    let rest =
+        cleared.for_related_objects().scan_extracts::<Values>(UnixSeconds(0), |_, found| rows += found.len()).unwrap();
     assert_eq!((rows, rest.len(), catalog.counters().summaries_read - before.summaries_read), (8, 0, 1));
 
     let rest = cleared.scan_extracts::<Values>(UnixSeconds(0), |_, _| panic!("the read is not logged")).unwrap();
@@ -195,7 +197,7 @@ async fn a_red_title_of_a_green_bundle_is_logged_for_those_who_see_it() {
     let cleared = readers(&hub, &request).remove(0);
     let handle = cleared.scan(&Query::default()).next().unwrap().unwrap();
     let logged = || hub.context.access.records(0, 10).unwrap().len();
-    assert!(cleared.without_red().extract::<Heading>(&handle).unwrap().is_some());
+    assert!(cleared.for_related_objects().extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 0);
     assert!(cleared.extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 1);
@@ -219,7 +221,7 @@ async fn a_tag_of_a_red_attribute_is_logged_but_its_label_alone_is_not() {
         let request = Arc::new(());
         let cleared = readers(&hub, &request).remove(0);
         let handle = cleared.scan(&Query::default()).next().unwrap().unwrap();
-        assert!(cleared.without_red().extract::<Heading>(&handle).unwrap().is_some());
+        assert!(cleared.for_related_objects().extract::<Heading>(&handle).unwrap().is_some());
         assert!(cleared.extract::<Heading>(&handle).unwrap().is_some());
         assert_eq!(hub.context.access.records(0, 10).unwrap().len(), reads);
     }

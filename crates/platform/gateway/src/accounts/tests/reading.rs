@@ -144,9 +144,17 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
     let reader = |output: OutputTarget| {
-        hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request))
+        hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request)).with_red()
     };
     assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE)), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE).refreshed()), [ATTACKER, GRID, BANK]);
+
+    let cleared = account(&hub, "CERT").principal();
+    let unasked = hub.context.access.reader(cleared, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
+    for variant in [unasked.refreshed(), unasked.with_red().for_related_objects().refreshed(), unasked] {
+        assert_eq!(addresses(&variant), [ATTACKER, GRID]);
+    }
+
     let assistant = reader(OutputTarget::ASSISTANT);
     for variant in [assistant.refreshed(), assistant.as_author(true), assistant.without_pap(), assistant.passed_on()] {
         assert_eq!(addresses(&variant), [ATTACKER]);
