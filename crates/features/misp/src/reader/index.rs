@@ -24,7 +24,7 @@ pub(crate) struct IndexExtract;
 
 impl Extract for IndexExtract {
     const KIND: ExtractKind = ExtractKind::MispIndex;
-    const REVISION: u8 = 1;
+    const REVISION: u8 = 2;
     const USES_ALL_UNITS: bool = true;
     type Row = IndexPart;
 

@@ -76,34 +76,62 @@ fn complete<'m>(
         ("last_seen", Value::Null),
     ];
     set_defaults(element, defaults);
-    label(element, labels, Some(around.labels));
+    // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
+    label(element, labels, Some(markings.container()));
     (uuid, labels)
 }
 
-/// Adds a tag for each label that neither the element nor its parent has, and fills in tag defaults.
-pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option<&ElementLabels>) {
+/// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.
+pub(super) fn label(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
     conform_tags(element);
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
     let Some(tags) = tags.as_array_mut() else { return };
-    let names: Vec<String> = tags.iter().filter_map(|tag| Some(tag.get("name")?.as_str()?.to_owned())).collect();
-    for label in &labels.tags {
-        // TLP 1.0 called CLEAR "white".
-        let is_said = names.iter().any(|name| name == label || (name == "tlp:white" && label == "tlp:clear"))
-            || around.is_some_and(|around| around.tags.contains(label))
-            // Readers assume the default.
-            || label == DEFAULT_PAP;
-        if !is_said {
-            tags.push(json!({ "name": label }));
-        }
-    }
+
+    let stated: Vec<&str> = tags.iter().filter_map(|tag| tag.get("name")?.as_str()).collect();
+    let missing = missing_labels(&stated, labels, event);
+    tags.extend(missing.into_iter().map(|label| json!({ "name": label })));
+
     tags.iter_mut().filter_map(Value::as_object_mut).for_each(complete_tag);
     if tags.is_empty() && !has_list {
         element.remove("Tag");
     }
 }
 
+/// What readers assume of an event without a PAP tag.
 const DEFAULT_PAP: &str = "PAP:AMBER";
+const PAP_PREFIX: &str = "pap:";
+const TLP_PREFIX: &str = "tlp:";
+
+/// The labels that an element with the tags `stated` neither has nor inherits.
+fn missing_labels<'l>(stated: &[&str], labels: &'l ElementLabels, event: Option<&ElementLabels>) -> Vec<&'l str> {
+    let is_inherited = |label: &String| event.map_or(label == DEFAULT_PAP, |event| event.tags.contains(label));
+    let has_own = |prefix: &str| {
+        stated.iter().any(|name| has_prefix(name, prefix))
+            || labels.tags.iter().any(|label| has_prefix(label, prefix) && !is_inherited(label))
+    };
+
+    // Clients prefer an element's own label to the event's, even if it is wider. Some drop the event's TLP for any own label.
+    let needs_pap = has_own(PAP_PREFIX);
+    let needs_tlp = needs_pap || has_own(TLP_PREFIX);
+
+    let mut missing = Vec::new();
+    for label in &labels.tags {
+        // TLP 1.0 called CLEAR "white".
+        let is_stated = stated.contains(&label.as_str()) || (label == "tlp:clear" && stated.contains(&"tlp:white"));
+        let is_needed = !is_inherited(label)
+            || (needs_pap && has_prefix(label, PAP_PREFIX))
+            || (needs_tlp && has_prefix(label, TLP_PREFIX));
+        if is_needed && !is_stated {
+            missing.push(label.as_str());
+        }
+    }
+    missing
+}
+
+fn has_prefix(tag: &str, prefix: &str) -> bool {
+    tag.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+}
 
 pub(super) fn complete_tag(tag: &mut Fields) {
     let Some(name) = tag.get("name").and_then(Value::as_str).map(str::to_owned) else { return };

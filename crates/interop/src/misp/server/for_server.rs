@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use serde_json::Value;
 
-use super::element::{label, set_defaults};
+use super::element::set_defaults;
 use super::fields::uuid_of;
 use super::markings::{ElementLabels, EventLabels};
 use super::number::derived_uuid;
@@ -24,13 +24,7 @@ impl ServedEvent {
             fields.insert("protected".into(), false.into());
         }
         fields.insert("CryptographicKey".into(), Value::Array(Vec::new()));
-        for object in members_mut(fields, "Object") {
-            complete_template(object);
-            // MISP has no tags on objects: their labels would be lost.
-            for attribute in members_mut(object, "Attribute") {
-                label(attribute, markings.element(uuid_of(attribute).as_ref()), Some(markings.container()));
-            }
-        }
+        members_mut(fields, "Object").for_each(complete_template);
         for report in members_mut(fields, "EventReport") {
             let labels = uuid_of(report).and_then(|uuid| markings.of_other(&uuid));
             let level =

@@ -271,6 +271,12 @@ impl ServedEvent {
                 element::complete_attribute(attribute, &inside, markings);
             }
         }
+        for report in members_mut(&mut self.fields, "EventReport") {
+            let own = uuid_of(report).and_then(|uuid| markings.of_other(&uuid));
+            if let Some(own) = own.filter(|own| own.tags != labels.tags) {
+                element::label(report, own, Some(labels));
+            }
+        }
         limits::limit(&mut self.fields, markings);
     }
 }

@@ -109,8 +109,45 @@ fn the_index_tells_what_searches_and_servers_look_at() {
     assert_eq!((&minimal["timestamp"], &minimal["published"]), (&json!("1795302750"), &json!(true)));
     assert_eq!(
         entry.attribute_tags().iter().map(|((name, _), uses)| (name.as_str(), *uses)).collect::<Vec<_>>(),
-        [("tlp:amber", 1)]
+        [("tlp:amber", 2)]
     );
+}
+
+#[test]
+fn an_attribute_has_the_labels_of_its_object_in_json_csv_and_filters() {
+    let event = layered();
+    let (object, attribute) = event.attributes().last().unwrap();
+    assert_eq!(Vec::from_iter(tag_names(attribute)), ["tlp:amber"]);
+
+    let columns = CsvColumns::new(Some(&json!("attribute_tag")), false);
+    assert_eq!(columns.row(event.fields(), object, attribute), "tlp:amber\n");
+
+    let asked = json!({ "tags": ["!tlp:amber"] });
+    let criteria = SearchCriteria::read(asked.as_object().unwrap(), RestSearchScope::Attributes, 0).unwrap();
+    assert!(!criteria.accept_attribute(&event, object, attribute));
+}
+
+#[test]
+fn no_wider_tag_stands_alone_on_an_attribute() {
+    let served_tags = |of_object: &str, own: &str| {
+        let event = serve(json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x",
+            "Tag": [{ "name": "tlp:amber" }, { "name": "PAP:GREEN" }],
+            "Object": [{
+                "uuid": "0b1c2d3e-0000-4000-8000-000000000002", "name": "domain-ip", "Tag": [{ "name": of_object }],
+                "Attribute": [{
+                    "uuid": "0b1c2d3e-0000-4000-8000-000000000003", "type": "domain", "value": "a.example",
+                    "Tag": [{ "name": own }],
+                }],
+            }],
+        }}));
+        let (_, attribute) = event.attributes().next().unwrap();
+        Vec::from_iter(tag_names(attribute)).join(" ")
+    };
+
+    assert_eq!(served_tags("c2", "c2"), "c2");
+    assert_eq!(served_tags("c2", "tlp:clear"), "tlp:clear tlp:amber");
+    assert_eq!(served_tags("PAP:AMBER", "c2"), "c2 tlp:amber PAP:AMBER");
 }
 
 #[test]

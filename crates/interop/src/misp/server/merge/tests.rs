@@ -249,3 +249,23 @@ fn a_push_keeps_the_bytes_of_unchanged_elements() {
     let merged = merge(before.as_bytes(), pushed.as_bytes(), UpdateSender::Server(&shown), STAMP).unwrap();
     assert_eq!(String::from_utf8(merged.document).unwrap(), pushed);
 }
+
+#[test]
+fn a_label_that_an_attribute_inherits_is_not_stored_when_it_comes_back() {
+    let mut stored: Json = serde_json::from_str(&stored()).unwrap();
+    stored["Event"]["Object"][0]["Tag"] = json!([{ "name": "tlp:amber+strict" }]);
+    let shown = serve(stored.clone());
+
+    let mut change = json!(shown.fields());
+    change.as_object_mut().unwrap().remove("timestamp");
+    let attribute = change["Object"][0]["Attribute"][0].as_object_mut().unwrap();
+    assert_eq!(attribute["Tag"][0]["name"], "tlp:amber+strict");
+    attribute.remove("timestamp");
+    attribute["comment"] = json!("sinkholed");
+
+    let sender = UpdateSender::Client(&shown);
+    let merged = merge(stored.to_string().as_bytes(), change.to_string().as_bytes(), sender, STAMP).unwrap();
+    let after: Json = serde_json::from_slice(&merged.document).unwrap();
+    let attribute = &after["Event"]["Object"][0]["Attribute"][0];
+    assert_eq!((&attribute["comment"], attribute.get("Tag")), (&json!("sinkholed"), None));
+}
