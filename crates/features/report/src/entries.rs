@@ -138,14 +138,21 @@ pub(crate) fn cleaned_lines(text: &str) -> Vec<String> {
     text.lines().map(str::trim).filter(|line| !line.is_empty()).map(|line| clean(&line.replace('\t', " "))).collect()
 }
 
-/// `None` unless all the objects are visible, with parts as strict as those that the analyst saw.
+/// `None` unless all the objects are visible, with parts as strict as those that the analyst saw were then and are now.
 fn open_basis<'a>(
     opener: &ReportObjectReader<'a>,
     basis: &EntryBasis,
 ) -> Result<Option<Vec<AudienceFilteredObject<'a>>>, ServiceError> {
-    let objects =
-        basis.objects.0.iter().map(|object| opener.open(&object.uuid)).collect::<Result<Option<Vec<_>>, _>>()?;
-    Ok(objects.filter(|objects| strictest(objects, basis.at) >= basis.tlp))
+    let mut objects = Vec::new();
+    for input in &basis.objects.0 {
+        let Some(object) = opener.open(&input.uuid)? else { return Ok(None) };
+        if !opener.reader.may_show_text_about(input, basis.tlp, &object.view)? {
+            return Ok(None);
+        }
+        objects.push(object);
+    }
+
+    Ok((strictest(&objects, basis.at) >= basis.tlp).then_some(objects))
 }
 
 fn strictest(objects: &[AudienceFilteredObject<'_>], at: u64) -> Tlp {

@@ -1,13 +1,20 @@
 //! The inputs of derived objects, as far as a principal may see them.
 
+use std::collections::BTreeSet;
+
+use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
 use crate::catalog::TransferOrigin;
+use crate::catalog::lineage::{self, LineageSource};
 use crate::inputs::DerivationInput;
+use crate::publish::derived::{ALL_VERSIONS, RaisedParts, may_quote};
 
 impl ObjectHandle {
     /// Refers to this version as an input of a derived object. Use it only for objects that the author's [`Reader`] returned.
@@ -27,6 +34,35 @@ impl Reader<'_> {
         let mut uuids = Vec::from_iter(named.into_iter().map(|(uuid, _)| uuid));
         uuids.dedup();
         uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
+    }
+
+    /// Whether an unpublished text about `input` may go to those who get `shown` of its current version. The author saw the parts
+    /// up to the label `seen`, and the text inherits every restriction that a later version has put on one of them.
+    pub fn may_show_text_about(
+        &self,
+        input: &DerivationInput,
+        seen: Tlp,
+        shown: &VerifiedView,
+    ) -> Result<bool, StoreError> {
+        let catalog = &self.access.catalog;
+        let Some(current) = catalog.current(&input.uuid)?.live() else { return Ok(false) };
+        let Some(version) = input.version.filter(|read| *read != current.object.version) else { return Ok(true) };
+
+        // A part that its owner has taken back from this hub is in no later version here.
+        let source = LineageSource { uuid: input.uuid, version, origin: current.origin };
+        if current.origin != self.access.log.me && lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
+            return Ok(false);
+        }
+
+        let now = self.access.log.now();
+        let raised = RaisedParts::since(catalog, &source, &ALL_VERSIONS, now)?;
+        let mut inherited = Vec::from_iter(raised.inherited_by(seen).cloned());
+        if raised.has_gaps {
+            inherited.extend(catalog.summary(&current)?.into_iter().flat_map(|summary| summary.classes));
+        }
+
+        let visible = Vec::from_iter(BTreeSet::from_iter(shown.units().markings()).into_iter().map(MarkingClass::from));
+        Ok(inherited.iter().all(|part| visible.iter().any(|class| may_quote(class, part, now))))
     }
 
     /// When a version was news: when it was stored here or, if it came as history, when it was first released.

@@ -1,16 +1,16 @@
 //! The effects of a publish on stored objects: which are republished, and which are withdrawn from other hubs.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::derived::{container_class, lacking};
+use super::derived::{RaisedParts, container_class, dependents, lacking};
 use super::response::{AffectedObject, RepublishEffect};
 use super::{PlannedPublish, Publisher, narrowing};
-use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::membership::MembershipSnapshot;
 
@@ -45,21 +45,24 @@ fn withdrawn_with(
     input: &PlannedPublish,
     is_withdrawn: bool,
 ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let class = MarkingClass::from(&input.parsed.object.marking);
-    let mut found = BTreeSet::new();
-    let mut inputs = vec![(input.plan.object, is_withdrawn)];
-    while let Some((uuid, is_withdrawn)) = inputs.pop() {
-        for dependent in lineage::dependents(&service.store, &uuid)? {
-            let live = service.catalog.current(&dependent.uuid)?.live();
-            let Some(record) = live.filter(|record| record.object.version == dependent.version) else { continue };
-            let own = container_class(&service.catalog, &record)?;
-            let is_wider = own.is_some_and(|own| lacking(&own, &class, service.log.now()).is_some());
-            if (is_withdrawn || is_wider) && found.insert(dependent.uuid) {
-                inputs.push((dependent.uuid, true));
-            }
+    let catalog = &service.catalog;
+    let now = service.log.now();
+    let draft = &input.parsed.object;
+    let container = MarkingClass::from(&draft.marking);
+
+    let mut compared = BTreeMap::new();
+    dependents::served_closure(service, &draft.uuid, |dependent| {
+        let own = container_class(catalog, &dependent.record)?.filter(|_| dependent.is_declared);
+        if is_withdrawn || own.is_some_and(|own| lacking(&own, &container, now).is_some()) {
+            return Ok(true);
         }
-    }
-    Ok(found)
+
+        let raised = match compared.entry(dependent.source) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(RaisedParts::by_draft(catalog, &dependent.source, draft, now)?),
+        };
+        raised.restrict(catalog, &dependent.record, now)
+    })
 }
 
 pub(super) fn countries<'h>(snapshot: &MembershipSnapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {

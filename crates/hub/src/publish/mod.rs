@@ -88,6 +88,7 @@ pub use self::planning::{plan, plan_as_marked, recipients};
 pub use self::reading::{read_one, read_with_warnings};
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
+pub use derived::may_quote;
 pub use document::PublishDocument;
 pub use drafts::DraftBase;
 pub use error::{InputError, InputErrorKind, PublishError};
@@ -126,6 +127,8 @@ struct ValidatedSources {
     sources: BTreeSet<LineageSource>,
     /// Each distinct marking, with the first input that has it.
     floors: BTreeMap<MarkingClass, ObjectUuid>,
+    /// What later versions of each input restrict.
+    raised: Vec<(ObjectUuid, derived::RaisedParts)>,
 }
 
 /// Why no other hub gets any part of an object.

@@ -133,7 +133,7 @@ pub struct AffectedObject {
     pub withdrawn_from: Vec<String>,
     /// Whether that withdrawal waits for `cresset publish confirm`.
     pub needs_confirmation: bool,
-    /// Hyphenated UUIDs of this hub's derived objects that are withdrawn because of it.
+    /// Hyphenated UUIDs of the derived objects that are withdrawn because of it: this hub's, and those of others that it holds.
     pub derived: Vec<String>,
     /// Whether every holder of an earlier version gets the new one, or a "superseded" notice.
     #[serde(skip)]

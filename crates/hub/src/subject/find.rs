@@ -146,6 +146,9 @@ impl DataSubjectService {
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
             ..SubjectObjectMatch::default()
         };
+        if let Some(newest) = own().map(|hit| hit.record.object.version).max() {
+            found.derived = publisher.withdrawn_with(&uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect();
+        }
         // For an import, the log and the stored copy number the units differently, so they cannot be matched.
         let is_imported = found.own && publisher.catalog.is_imported(&uuid)?;
         for hit in own() {

@@ -76,6 +76,9 @@ pub struct SubjectObjectMatch {
     /// Whether erasing removes only the value from another hub's object.
     #[serde(default)]
     pub keeps_rest: bool,
+    /// Hyphenated UUIDs of the notes and other derived objects, of any hub, that are withdrawn with these versions.
+    #[serde(default)]
+    pub derived: Vec<String>,
     /// Hubs that this hub gave a unit with the value.
     pub hubs: BTreeSet<String>,
     /// Accounts and connected servers that are recorded as having got the object, or a part of it.

@@ -1,28 +1,37 @@
-//! Withdraws local derived objects when an input is withdrawn (`protocol-spec/13-withdrawal.md`, 13.7).
+//! When an input is withdrawn or restricted, withdraws this hub's derived objects, and stops serving those of other hubs, whose
+//! owners may be away (`protocol-spec/13-withdrawal.md`, 13.7).
 //!
 //! A withdrawal is queued in the write batch that applies it, so none is lost on restart. Withdrawn dependents are queued in turn.
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_policy::MarkingClass;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_interop::annotation::is_annotation;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::class::is_stronger_class;
-use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, rows};
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, is_withdrawn, rows};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::own_versions;
 use crate::catalog::{ChangeKind, Cursor, Follower};
 use crate::error::ServiceError;
-use crate::publish::derived::{container_class, lacking};
+use crate::publish::derived::dependents::{self, Dependent};
+use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, lacking};
 
 /// Key prefix for withdrawn objects with unprocessed dependents. The key includes the class, so a stronger one is not lost.
 const QUEUED: &str = "withdrawal/cascade/";
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/cascade-feed";
+/// Key of a row that exists once the feed was rewound, to discover the inputs of what earlier releases stored.
+const REWOUND: &str = "withdrawal/cascade-rewound";
+/// Openings at most this far apart in a log are prefetched as one range.
+const PREFETCH_GAP_MAX: u64 = 8;
 /// Lets changes gather, so that a bulk import is examined in pages.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
@@ -56,7 +65,17 @@ pub(super) fn queue(source: &LineageSource, class: Class, update: &mut Withdrawa
     update.cursors.extend([lineage::withdrawal_row(source, class), rows::put(name, &source.uuid)]);
 }
 
+/// Queues the dependents of an object that has a later version which the change feed does not report.
+pub(super) fn queue_examination(uuid: &ObjectUuid, update: &mut WithdrawalBatch) {
+    update.cursors.push(rows::put(format!("{QUEUED}{uuid}/superseded"), uuid));
+}
+
 impl Withdrawals {
+    /// The served objects, of any hub, that go when all versions of an object are withdrawn.
+    pub fn derived_objects(&self, uuid: &ObjectUuid) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        self.publisher.withdrawn_with(uuid, *ALL_VERSIONS.end())
+    }
+
     /// Queues a case's copy. An unconfirmed mass withdrawal by another hub or a partner cascades as `Class::Error`, so that a
     /// stolen key cannot have copies destroyed in this hub's name.
     pub(super) fn queue_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
@@ -79,7 +98,7 @@ impl Withdrawals {
         let mut fault = None;
         for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
             let Some(input) = rows::get::<ObjectUuid>(&self.store, &name)? else { continue };
-            match self.examine_dependents(&input) {
+            match self.examine_dependents(&input, &ALL_VERSIONS) {
                 Ok(()) => self.store.cursors.remove_cursor(&name)?,
                 Err(error) => fault = Some(error),
             }
@@ -91,74 +110,172 @@ impl Withdrawals {
     fn examine_stored(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
         let follower = Follower::with_key(catalog.clone(), FEED);
-        let after = follower.position()?.unwrap_or(Cursor::START);
-        let head = catalog.head()?;
-        if after == head {
-            return Ok(false);
+        if self.store.cursors.cursor(REWOUND)?.is_none() {
+            follower.set_position(Cursor::START)?;
+            self.store.cursors.set_cursor(REWOUND, &[1])?;
         }
-        if lineage::is_empty(&self.store)? {
-            follower.set_position(head)?;
-            return Ok(false);
-        }
+
         follower.advance(|changes| {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
-            let _prefetch = lineage::prefetch(&self.store, stored.clone().map(|record| record.object.uuid));
-            for record in stored {
-                self.examine_dependents(&record.object.uuid)?;
-                if record.origin == self.log.me
-                    && let Some(sources) = lineage::sources(&self.store, &record.object.uuid, record.object.version)?
-                {
-                    self.follow_sources(record, sources)?;
+            let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
+            self.examine_received(received)?;
+            for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
+                if lineage::sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
+                    self.examine_undeclared(record)?;
                 }
+            }
+            if dependents::is_empty(&self.store)? {
+                return Ok(());
+            }
+
+            let uuids = stored.clone().map(|record| record.object.uuid);
+            let _declared = lineage::prefetch(&self.store, uuids.clone());
+            let _discovered = dependents::prefetch(&self.store, uuids);
+            for record in stored {
+                self.examine_dependents(&record.object.uuid, &(record.object.version..=record.object.version))?;
+            }
+            for record in own {
+                let sources = lineage::sources(&self.store, &record.object.uuid, record.object.version)?;
+                let dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
+                self.follow_inputs(sources.into_iter().flatten().map(dependent), &ALL_VERSIONS)?;
             }
             Ok(())
         })
     }
 
-    fn examine_dependents(&self, input: &ObjectUuid) -> Result<(), ServiceError> {
-        // Later versions first: their withdrawal covers the earlier ones.
-        for dependent in lineage::dependents(&self.store, input)?.into_iter().rev() {
-            let versions = own_versions(&self.publisher.catalog, &dependent.uuid)?;
-            if let Some(derived) = versions.iter().find(|record| record.object.version == dependent.version) {
-                self.follow_sources(derived, [dependent.source])?;
+    fn examine_received(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
+        records.sort_by_key(|record| (record.object.log, record.object.index));
+        let runs = records.chunk_by(|one, next| {
+            one.object.log == next.object.log && next.object.index.0 - one.object.index.0 <= PREFETCH_GAP_MAX
+        });
+
+        for run in runs {
+            let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
+            let _prefetch =
+                self.store.prefetch_openings(&first.object.log, first.object.index.0..last.object.index.0 + 1);
+            run.iter().try_for_each(|record| self.examine_undeclared(record))?;
+        }
+        Ok(())
+    }
+
+    /// Discovers the inputs of a new version, which may have been taken back before it arrived.
+    fn examine_undeclared(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+        let parents = dependents::parents(&self.publisher, record)?;
+        let sources = dependents::discover(&self.publisher, record, &parents)?;
+
+        // A hub that was away never opens a withdrawn input, and knows only its leaf.
+        for parent in parents.iter().filter(|parent| parent.origin != record.origin) {
+            if let Some(index) = parent.index
+                && is_withdrawn(&self.store, &parent.log, index)?
+            {
+                self.hide_received(record)?;
+            }
+        }
+
+        let dependent = |source| Dependent { record: record.clone(), source, is_declared: false };
+        self.follow_inputs(sources.into_iter().map(dependent), &ALL_VERSIONS)
+    }
+
+    fn examine_dependents(
+        &self,
+        input: &ObjectUuid,
+        among: &RangeInclusive<ObjectVersion>,
+    ) -> Result<(), ServiceError> {
+        self.follow_inputs(dependents::of_input(&self.publisher, input)?, among)
+    }
+
+    /// Takes back each dependent whose input is withdrawn, or is restricted by a version in `among`.
+    fn follow_inputs(
+        &self,
+        dependents: impl IntoIterator<Item = Dependent>,
+        among: &RangeInclusive<ObjectVersion>,
+    ) -> Result<(), ServiceError> {
+        let catalog = &self.publisher.catalog;
+        let now = self.log.now();
+        let mut compared = BTreeMap::new();
+        for dependent in dependents {
+            if let Some(class) = self.withdrawal_of_input(&dependent)? {
+                self.take_back(&dependent, class, INPUT_WITHDRAWN)?;
+                continue;
+            }
+            if !self.would_change(&dependent.record, Class::SourceProtection)? {
+                continue;
+            }
+
+            // An input can arrive after its later versions.
+            let among = if *among.start() == dependent.source.version { &ALL_VERSIONS } else { among };
+            let raised = match compared.entry(dependent.source) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(RaisedParts::since(catalog, &dependent.source, among, now)?),
+            };
+            if raised.restrict(catalog, &dependent.record, now)? || self.lacks_container_marking(&dependent)? {
+                self.take_back(&dependent, Class::SourceProtection, INPUT_RESTRICTED)?;
             }
         }
         Ok(())
     }
 
-    /// Withdraws a version, and those before it, in the strongest class that one of these sources asks for.
-    fn follow_sources(
-        &self,
-        derived: &ObjectRecord,
-        sources: impl IntoIterator<Item = LineageSource>,
-    ) -> Result<(), ServiceError> {
-        let object = derived.object;
-        let marking = container_class(&self.publisher.catalog, derived)?;
-        let mut strongest = WithdrawalCase::get(&self.store, &object.log, object.index)?.map(|case| case.class.0);
-        let mut cause = None;
-        for source in sources {
-            let (class, reason) = match lineage::withdrawal_of(&self.store, &source)? {
-                Some(class) => (class, INPUT_WITHDRAWN),
-                None if self.is_stricter_now(&source, marking.as_ref())? => (Class::SourceProtection, INPUT_RESTRICTED),
-                None => continue,
-            };
-            if strongest.is_none_or(|first| is_stronger_class(class, first)) {
-                strongest = Some(class);
-                cause = Some((source.uuid, class, reason));
-            }
+    fn withdrawal_of_input(&self, Dependent { record, source, .. }: &Dependent) -> Result<Option<Class>, StoreError> {
+        let class = lineage::withdrawal_of(&self.store, source)?;
+        if class.is_none() || record.origin == self.log.me || source.origin != self.log.me {
+            return Ok(class);
         }
-        let Some((input, class, reason)) = cause else { return Ok(()) };
+
+        // A version that this hub keeps was withdrawn from some hubs only, and the author's may not be among them.
+        let versions = own_versions(&self.publisher.catalog, &source.uuid)?;
+        let is_kept =
+            versions.iter().any(|own| own.object.version == source.version && own.standing == ObjectStatus::Own);
+        Ok(class.filter(|_| !is_kept))
+    }
+
+    /// Whether the current version of a declared input has, as a whole, a restriction that the dependent lacks.
+    fn lacks_container_marking(&self, dependent: &Dependent) -> Result<bool, StoreError> {
+        if !dependent.is_declared {
+            return Ok(false);
+        }
+
+        let catalog = &self.publisher.catalog;
+        let current = catalog.current(&dependent.source.uuid)?.live();
+        let Some(later) = current.filter(|it| it.object.version > dependent.source.version) else { return Ok(false) };
+        let classes = container_class(catalog, &dependent.record)?.zip(container_class(catalog, &later)?);
+        Ok(classes.is_some_and(|(derived, input)| lacking(&derived, &input, self.log.now()).is_some()))
+    }
+
+    /// Whether taking a version back in this class has any effect.
+    fn would_change(&self, derived: &ObjectRecord, class: Class) -> Result<bool, StoreError> {
+        if derived.origin != self.log.me {
+            return Ok(derived.standing == ObjectStatus::Admitted);
+        }
+
+        let case = WithdrawalCase::get(&self.store, &derived.object.log, derived.object.index)?;
+        Ok(case.is_none_or(|case| is_stronger_class(class, case.class.0)))
+    }
+
+    /// Withdraws an own version and those before it, or hides a received one.
+    fn take_back(&self, dependent: &Dependent, class: Class, reason: &str) -> Result<(), ServiceError> {
+        let Dependent { record, source, .. } = dependent;
+        if !self.would_change(record, class)? {
+            return Ok(());
+        }
+        if record.origin != self.log.me {
+            return Ok(self.hide_received(record)?);
+        }
+
+        let object = record.object;
         let order = LocalWithdrawalRequest::new(object.uuid, class, reason, "an input");
         self.withdraw_up_to(&order, object.version)?;
-        tracing::warn!(object = %object.uuid.hyphenated(), input = %input.hyphenated(), reason, "a derived object is withdrawn");
+        tracing::warn!(object = %object.uuid.hyphenated(), input = %source.uuid.hyphenated(), reason, "a derived object is withdrawn");
         Ok(())
     }
 
-    /// Whether a later version of a source has a restriction that the derived object lacks.
-    fn is_stricter_now(&self, source: &LineageSource, derived: Option<&MarkingClass>) -> Result<bool, StoreError> {
-        let catalog = &self.publisher.catalog;
-        let later = catalog.current(&source.uuid)?.live().filter(|record| record.object.version > source.version);
-        let (Some(later), Some(derived)) = (later, derived) else { return Ok(false) };
-        Ok(container_class(catalog, &later)?.is_some_and(|input| lacking(derived, &input, self.log.now()).is_some()))
+    /// Stops serving another hub's derived object. Only its owner's withdrawal destroys it.
+    fn hide_received(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        if record.standing != ObjectStatus::Admitted {
+            return Ok(());
+        }
+
+        self.hide_outdated(record)?;
+        tracing::info!(object = %record.object.uuid.hyphenated(), "another hub's derived object is no longer served");
+        Ok(())
     }
 }

@@ -53,6 +53,8 @@ struct ConfirmPage {
     form: FormFields,
     classes: &'static [(&'static str, &'static str)],
     named: TitledObject,
+    /// The visible objects that are withdrawn with it.
+    derived: Vec<TitledObject>,
 }
 
 #[derive(Template)]
@@ -90,8 +92,13 @@ async fn start(State(register): RegisterState, viewer: Viewer, mut form: FormFie
         if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
             let hub = person.context().hub.id();
             if let Some(named) = name(&register, reader, &object)?.filter(|named| named.handle.origin == hub) {
+                let mut derived = Vec::new();
+                for id in register.derived_objects(&object)? {
+                    derived.extend(name(&register, reader, &id)?);
+                }
+
                 let page = person.page(navigation::WITHDRAWALS, "Withdraw this object?");
-                return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named });
+                return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named, derived });
             }
             if form.error("object").is_none() {
                 form.reject("object", "This hub has published no such object that your account may see.");

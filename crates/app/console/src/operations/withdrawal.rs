@@ -50,6 +50,11 @@ impl WithdrawalRegister {
         self.recalls.withdraw(caller(reader), request).map(drop)
     }
 
+    /// The objects that would be withdrawn with one, including hidden ones.
+    pub(crate) fn derived_objects(&self, object: &ObjectUuid) -> Result<Vec<ObjectUuid>, ServiceError> {
+        Ok(self.withdrawals.derived_objects(object)?.into_iter().collect())
+    }
+
     pub(crate) fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
         let mut recalls = self.withdrawals.recalls()?;
         recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));

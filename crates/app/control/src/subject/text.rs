@@ -6,6 +6,9 @@ use cresset_hub::subject::{
 };
 use cresset_hub::text::clean;
 
+const DERIVED_WARNING: &str = "warning: every hub's notes, case entries and other derived objects go too, even those without \
+                               the value, because other hubs are not told it; their authors can add them again\n";
+
 /// Renders where the value was found, and who received it.
 pub fn findings(found: &SubjectSearchResults) -> String {
     let objects = found.objects.len();
@@ -43,7 +46,18 @@ pub fn findings(found: &SubjectSearchResults) -> String {
 /// What `erase` or `rectify` is about to do.
 pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
     let mut table = Table::new(2);
-    found.objects.iter().for_each(|object| table.row([&object.uuid, &action(object, rest)]));
+    let mut has_derived = false;
+    for object in &found.objects {
+        table.row([&object.uuid, &action(object, rest)]);
+        if matches!(rest, RemainderAction::Replace(_)) && object.obstacle.is_some() {
+            continue;
+        }
+
+        for derived in &object.derived {
+            table.row([derived, &format!("withdraw and destroy: it is derived from {}", object.uuid)]);
+            has_derived = true;
+        }
+    }
     for one in &found.items {
         let action = match rest {
             RemainderAction::Replace(_) => "no change: edit it, or erase it",
@@ -54,7 +68,8 @@ pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
         table.row([&format!("{} {}", one.kind, clean(&one.id)), action]);
     }
     let is_empty = found.objects.is_empty() && found.items.is_empty();
-    if is_empty { String::new() } else { format!("\nPlan:\n{}\n", table.render()) }
+    let warning = if has_derived { DERIVED_WARNING } else { "" };
+    if is_empty { String::new() } else { format!("\nPlan:\n{}{warning}\n", table.render()) }
 }
 
 fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {

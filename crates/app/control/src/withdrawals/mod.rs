@@ -124,6 +124,7 @@ impl WithdrawalService {
         let class = parse_class(&request.class).map_err(ServiceError::usage)?;
         let reason = reason_of(request.reason)?;
         let by = format!("user {uid}");
+        let derived = self.withdrawals.derived_objects(&uuid)?;
         let done = self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
         self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
         if request.now {
@@ -136,6 +137,7 @@ impl WithdrawalService {
             recipients: done.hubs.iter().map(|hub| self.name(hub).0).collect(),
             undelivered: self.withdrawals.undelivered(&uuid)?,
             recipients_incomplete: done.may_lack_hubs,
+            derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
             repeated: done.is_repeated,
             signed: done.is_signed,
             here: self.own_copy(&uuid)?,

@@ -25,6 +25,7 @@ pub fn withdrawn(answer: &WithdrawResponse) -> String {
         ]);
     }
     table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
+    answer.derived.iter().for_each(|uuid| table.row(["derived", &format!("{uuid} is withdrawn with it")]));
     answer.undelivered.iter().for_each(|hub| table.row(["NOT SENT to", &hub.to_string()]));
     let unsigned =
         "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n";

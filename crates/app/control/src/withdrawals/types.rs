@@ -77,6 +77,9 @@ pub struct WithdrawResponse {
     /// Whether the recipients may be incomplete, because a restore lost a release record.
     #[serde(default)]
     pub recipients_incomplete: bool,
+    /// The notes and other derived objects, of any hub, that this hub served and that are withdrawn with it.
+    #[serde(default)]
+    pub derived: Vec<String>,
     /// Whether the object had already been withdrawn.
     pub repeated: bool,
     /// Whether the withdrawal is signed. Until then, other hubs do not see it.

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_hub::publish::may_quote;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::text::time;
 use cresset_interop::alert::{FieldErrors, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 use cresset_interop::misp::server::is_annotation_event;
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_policy::MarkingClass;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 use serde_json::{Value, json};
@@ -144,7 +146,10 @@ impl AlertService {
             let reason = "a TLP:RED note would name its several recipients to each other; send a request";
             return Err(FieldErrors::of(if object.is_some() { "object" } else { "about" }, reason).into());
         }
-        if !text.is_empty() && label.is_none() && parts.iter().any(|part| is_stricter(part, &marking)) {
+        if !text.is_empty()
+            && label.is_none()
+            && parts.iter().any(|part| is_stricter(part, &marking, UnixSeconds(self.now())))
+        {
             let reason = format!(
                 "the object has parts that the recipients may not have; choose {} or a stricter label to confirm that the \
                  text quotes none",
@@ -243,15 +248,10 @@ fn absent(field: &str) -> FieldErrors {
 }
 
 /// Whether a part of an object has a restriction that a note with this marking would not pass on.
-fn is_stricter(part: &Marking, note: &Marking) -> bool {
-    let both = note.merge(part);
-    (both.tlp, both.pap, both.not_before, both.exercise) != (note.tlp, note.pap, note.not_before, note.exercise)
-        || part.identifier_role > Some(IdentifierRole::Attacker)
-        || both.groups != note.groups
-        || both.releasable_to != note.releasable_to
-        || both.releasable_to_hubs != note.releasable_to_hubs
-        || both.not_releasable_to != note.not_releasable_to
-        || both.not_releasable_to_hubs != note.not_releasable_to_hubs
+fn is_stricter(part: &Marking, note: &Marking, now: UnixSeconds) -> bool {
+    // A note's tags cannot state whom a value identifies.
+    let note = MarkingClass { identifier_role: IdentifierRole::Attacker, ..MarkingClass::from(note) };
+    !may_quote(&note, &MarkingClass::from(part), now)
 }
 
 fn raised(marking: &Marking, tlp: Tlp) -> Marking {

@@ -114,6 +114,27 @@ async fn a_draft_reveals_nothing_above_the_audience_or_the_reader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_comment_follows_a_value_that_is_raised_and_ignores_one_that_is_added() {
+    let bench = Bench::start().await;
+    let publish = async |attributes| {
+        bench.hub.hub.pass(60);
+        bench.publish(1, "Grid", &["tlp:green"], attributes).await;
+    };
+    let shows = async |tlp| bench.bytes(drafted(up_to(tlp))).await.contains("second host");
+    publish(vec![domain("a", &[]), domain("b", &[])]).await;
+    decide(&bench, json!({ "id": id(1), "state": "pinned", "comment": "It names a second host." })).await;
+
+    publish(vec![domain("a", &[]), domain("b", &[]), domain("c", &["tlp:amber"])]).await;
+    assert!(shows("green").await);
+
+    publish(vec![domain("a", &[]), domain("b", &["tlp:amber"])]).await;
+    assert!(shows("amber").await && !shows("green").await);
+
+    publish(vec![domain("a", &[])]).await;
+    assert!(!shows("green").await, "removing the value does not lift its restriction");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_comment_keeps_its_label_and_waits_for_an_embargo() {
     let bench = Bench::start().await;
     let embargo = format!("cresset:not-before=\"{}\"", text::date(bench.hub.context.hub.now().0 / DAY_S + 2));

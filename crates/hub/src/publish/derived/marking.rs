@@ -1,6 +1,6 @@
 //! The restrictions that a derived object must inherit from its inputs.
 //!
-//! Only the top-level units' markings are compared, since all other units are at least as strict. Stricter units of an input are
+//! A new object is compared with the top-level unit of each input. Units that were stricter from the start are
 //! ignored: the author may never have seen them, and an error would reveal that they exist.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use cresset_policy::MarkingClass;
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
@@ -22,6 +22,12 @@ pub(crate) fn container_class(catalog: &Catalog, record: &ObjectRecord) -> Resul
     let class = catalog.summary(record)?.and_then(|summary| summary.classes.get(summary.container).cloned());
     let strictest = || codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
     Ok(class.or_else(|| strictest().map(|marking| MarkingClass::from(&marking))))
+}
+
+/// Whether a text with one marking may quote a part with another. It is asked when a note is written, and again for each part that
+/// a later version restricts.
+pub fn may_quote(text: &MarkingClass, part: &MarkingClass, now: UnixSeconds) -> bool {
+    part.identifier_role <= text.identifier_role.max(IdentifierRole::Attacker) && lacking(text, part, now).is_none()
 }
 
 /// The first restriction of an input that a derived object lacks, as the label or tag that states it.

@@ -2,8 +2,10 @@
 //!
 //! A publish that waits for review, approval or its hold window is replanned before release, so withdrawn inputs are detected.
 
+pub(crate) mod dependents;
 mod marking;
 mod parents;
+mod raised;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,12 +17,14 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::error::{InputError, InputErrorKind};
 use super::{Derivation, PlannedPublish, PublishError, Publisher, ValidatedSources};
-use crate::catalog::Catalog;
 use crate::catalog::lineage::{self, LineageSource};
+use crate::catalog::{Catalog, superseded};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 
+pub use marking::may_quote;
 pub(crate) use marking::{container_class, lacking};
 pub(super) use parents::{parents_of_views, share_with};
+pub(crate) use raised::{ALL_VERSIONS, RaisedParts};
 
 const PREFETCHED: usize = 1_024;
 
@@ -42,7 +46,13 @@ impl Derivation {
 }
 
 impl ValidatedSources {
-    fn add(&mut self, catalog: &Catalog, source: LineageSource, versions: &[ObjectRecord]) -> Result<(), PublishError> {
+    fn add(
+        &mut self,
+        service: &Publisher,
+        source: LineageSource,
+        versions: &[ObjectRecord],
+    ) -> Result<(), PublishError> {
+        let catalog = &service.catalog;
         if lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
             return Err(refusal(source.uuid, InputErrorKind::Withdrawn));
         }
@@ -53,6 +63,9 @@ impl ValidatedSources {
             if let Some(class) = container_class(catalog, record)? {
                 self.floors.entry(class).or_insert(source.uuid);
             }
+        }
+        if newest.is_some() {
+            self.raised.push((source.uuid, RaisedParts::since(catalog, &source, &ALL_VERSIONS, service.log.now())?));
         }
         self.sources.insert(source);
         Ok(())
@@ -66,8 +79,16 @@ impl ValidatedSources {
         }
         let container = planned.plan.units.first().map_or(&planned.parsed.object.marking, |unit| &unit.marking);
         let own = MarkingClass::from(container);
+        let raised =
+            self.raised.iter().flat_map(|(input, parts)| parts.inherited_by(own.tlp).map(move |part| (part, input)));
         // The strictest TLP first, so that one correction is enough.
-        match self.floors.iter().rev().find_map(|(floor, input)| Some((*input, lacking(&own, floor, now)?))) {
+        match self
+            .floors
+            .iter()
+            .rev()
+            .chain(raised)
+            .find_map(|(floor, input)| Some((*input, lacking(&own, floor, now)?)))
+        {
             Some((input, restriction)) => Err(refusal(input, InputErrorKind::Stricter(restriction))),
             None => Ok(()),
         }
@@ -113,10 +134,11 @@ fn attach_named(
         let versions = service.catalog.versions(&input.uuid)?;
         let read = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
         let read = read.ok_or_else(|| refusal(input.uuid, InputErrorKind::Unknown))?;
-        if versions.last().into_iter().chain([read]).any(|record| record.standing == ObjectStatus::Withdrawn) {
+        let is_gone = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
+        if versions.last().is_some_and(is_gone) || (is_gone(read) && !superseded::is_hidden(&service.store, read)?) {
             return Err(refusal(input.uuid, InputErrorKind::Withdrawn));
         }
-        checked.add(&service.catalog, LineageSource::of(read), &versions)?;
+        checked.add(service, LineageSource::of(read), &versions)?;
     }
     plans.iter().try_for_each(|planned| checked.permit(planned, service.log.now()))?;
     let sources = Arc::new(checked.sources);
@@ -146,7 +168,7 @@ fn inherited(service: &Publisher, planned: &PlannedPublish) -> Result<Derivation
     };
     let mut checked = ValidatedSources::default();
     for source in sources {
-        checked.add(&service.catalog, source, &service.catalog.versions(&source.uuid)?)?;
+        checked.add(service, source, &service.catalog.versions(&source.uuid)?)?;
     }
     checked.permit(planned, service.log.now())?;
     Ok(Derivation::From(Arc::new(checked.sources)))

@@ -291,6 +291,93 @@ async fn a_stricter_version_of_an_input_withdraws_and_an_ordinary_edit_does_not(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_raised_value_takes_derived_objects_along_even_while_their_owner_is_away() {
+    let (hub, ee, lu) = three_hubs().await;
+    let at = &hub.services;
+    let to_both = json!({ "to": "EE,LU", "hold_s": 0 });
+    share(at, 1, GREEN, None, &[]).await;
+    send(at, event(2, 100, GREEN, AMBER), to_both.clone()).await.unwrap();
+    replicate(at, &lu);
+    replicate(at, &ee);
+    share(&lu, 10, GREEN, None, &[1]).await;
+    share(&lu, 11, AMBER, Some("AT,EE"), &[1]).await;
+    share(&lu, 12, GREEN, None, &[2]).await;
+    for holder in [at, &ee] {
+        replicate(&lu, holder);
+        cascade(holder);
+    }
+
+    assert_eq!(at.withdrawals.derived_objects(&id(1)).unwrap(), [id(10), id(11)].into());
+    let plan = send(at, event(1, 200, GREEN, AMBER), json!({ "to": "EE,LU", "dry_run": true })).await.unwrap();
+    assert_eq!(plan.objects[0].affected[0].derived, [id(10).hyphenated()]);
+
+    // The second event has had its stricter value from the start.
+    for number in [1, 2] {
+        send(at, event(number, 200, GREEN, AMBER), to_both.clone()).await.unwrap();
+    }
+    replicate(at, &ee);
+    for holder in [at, &ee] {
+        cascade(holder);
+        assert_eq!([10, 11, 12].map(|number| is_served(holder, number)), [false, true, true]);
+        assert_eq!(class(holder, 10), None, "only its owner has it destroyed");
+    }
+
+    replicate(at, &lu);
+    cascade(&lu);
+    assert_eq!([10, 11, 12].map(|number| class(&lu, number)), [Some(Class::SourceProtection), None, None]);
+    replicate(&lu, &ee);
+    assert_eq!(class(&ee, 10), Some(Class::SourceProtection));
+
+    let late = json!({ "derived_from": format!("{}@100", list(&[1])) });
+    let error = send(&lu, labelled(13, 100, GREEN), late).await.unwrap_err();
+    assert!(error.message.contains("which has TLP:AMBER"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_that_names_no_input_follows_its_subject() {
+    let (hub, ee) = two_hubs().await;
+    let at = &hub.services;
+    share(at, 1, GREEN, None, &[]).await;
+    replicate(at, &ee);
+
+    let note = cresset_interop::misp::server::annotation_event_uuid(&id(1), &id(2), &id(3));
+    let document = json!({ "Event": {
+        "uuid": note.hyphenated(), "extends_uuid": list(&[1]), "info": "Notes", "timestamp": "100",
+        "distribution": "3", "published": true, "Tag": [{ "name": GREEN }],
+    }});
+    send(&ee, document.to_string().into_bytes(), json!({ "hold_s": 0 })).await.unwrap();
+    replicate(&ee, at);
+    let serves_note = |hub: &HubServices| {
+        cascade(hub);
+        hub.catalog.current(&note).unwrap().live().is_some()
+    };
+    assert!(serves_note(at) && serves_note(&ee));
+
+    withdraw(at, 1, Class::PersonalData);
+    assert!(!serves_note(at));
+    replicate(at, &ee);
+    assert!(!serves_note(&ee));
+    assert_eq!(ee.withdrawals.class_of(&note).unwrap(), Some(Class::PersonalData));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_never_got_a_withdrawn_input_hides_what_is_derived_from_it() {
+    let (hub, ee, lu) = three_hubs().await;
+    let at = &hub.services;
+    share_all(at, &[1, 2]).await;
+    replicate(at, &lu);
+    share(&lu, 11, GREEN, None, &[1]).await;
+    share(&lu, 12, GREEN, None, &[2]).await;
+    withdraw(at, 1, Class::PersonalData);
+
+    super::mirror(at, &ee);
+    super::work(&ee);
+    replicate(&lu, &ee);
+    cascade(&ee);
+    assert_eq!([11, 12].map(|number| is_served(&ee, number)), [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mass_withdrawal_is_passed_on_as_an_error_until_a_person_confirms_it() {
     let (hub, ee) = two_hubs().await;
     let at = &hub.services;

@@ -1,0 +1,173 @@
+//! Finds the stored objects that are derived from an input, whichever hub owns them.
+//!
+//! This hub records the inputs that its publishers name. Those of other hubs' objects, and of notes from a gateway, are discovered
+//! when the object is stored.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::annotation::{is_annotation, subject_of};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::{Prefetch, Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use crate::catalog::lineage::{self, LineageSource};
+use crate::catalog::ownership::own_versions;
+use crate::log::erasures::version_at;
+use crate::publish::Publisher;
+
+/// Key prefix for a [`DiscoveredDependent`] under the UUID of each of its inputs.
+const DISCOVERED: &str = "lineage/discovered/";
+
+/// A stored version, and one of its inputs.
+pub(crate) struct Dependent {
+    pub(crate) record: ObjectRecord,
+    pub(crate) source: LineageSource,
+    /// Whether a publisher of this hub named the input, so that its marking was enforced.
+    pub(crate) is_declared: bool,
+}
+
+/// An input as the share of a derived object names it.
+pub(crate) struct Parent {
+    pub(crate) log: LogId,
+    /// `None` until this hub has mirrored the leaf.
+    pub(crate) index: Option<LeafIndex>,
+    pub(crate) origin: HubId,
+    /// `None` until this hub has opened the leaf.
+    source: Option<LineageSource>,
+}
+
+#[derive(Encode, Decode)]
+struct DiscoveredDependent {
+    #[n(0)]
+    object: ObjectRef,
+    /// For an annotation that names no version of its subject: the one that was served when it was stored.
+    #[n(1)]
+    assumed: Option<LineageSource>,
+}
+
+impl Publisher {
+    /// The served objects, of any hub, that go when the versions of an object up to `last` are withdrawn.
+    pub fn withdrawn_with(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        served_closure(self, uuid, |dependent| Ok(dependent.source.version <= last))
+    }
+}
+
+/// The served dependents of an input that `is_affected` selects, and all that are derived from those.
+pub(crate) fn served_closure(
+    service: &Publisher,
+    input: &ObjectUuid,
+    mut is_affected: impl FnMut(&Dependent) -> Result<bool, StoreError>,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let mut found = BTreeSet::new();
+    let mut inputs = vec![*input];
+    while let Some(uuid) = inputs.pop() {
+        for dependent in of_input(service, &uuid)? {
+            let object = dependent.record.object;
+            let served = service.catalog.current(&object.uuid)?.live();
+            if served.is_none_or(|served| served.object.version != object.version) {
+                continue;
+            }
+
+            if (uuid != *input || is_affected(&dependent)?) && found.insert(object.uuid) {
+                inputs.push(object.uuid);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The stored versions that are derived from any version of an object, later ones first.
+pub(crate) fn of_input(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+    let mut dependents = Vec::new();
+    for declared in lineage::dependents(&service.store, input)? {
+        let versions = own_versions(&service.catalog, &declared.uuid)?;
+        let record = versions.into_iter().find(|record| record.object.version == declared.version);
+        dependents.extend(record.map(|record| Dependent { record, source: declared.source, is_declared: true }));
+    }
+
+    for (_, bytes) in service.store.cursors.cursors_from(&format!("{DISCOVERED}{input}/"), "", usize::MAX)? {
+        let row: DiscoveredDependent =
+            minicbor::decode(&bytes).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
+        let copies = service.store.catalog.object_records(&row.object.uuid)?;
+        let Some(record) = copies.into_iter().find(|copy| copy.object == row.object) else { continue };
+
+        let named = parents(service, &record)?.into_iter().filter_map(|parent| parent.source);
+        for source in named.chain(row.assumed).filter(|source| source.uuid == *input) {
+            dependents.push(Dependent { record: record.clone(), source, is_declared: false });
+        }
+    }
+
+    dependents.reverse();
+    Ok(dependents)
+}
+
+/// Records the inputs of a version for which none were declared here, and returns those that are known so far.
+pub(crate) fn discover(
+    service: &Publisher,
+    record: &ObjectRecord,
+    parents: &[Parent],
+) -> Result<Vec<LineageSource>, StoreError> {
+    let object = record.object;
+    // The parent of history is an earlier release of the same object.
+    let named = parents.iter().filter_map(|parent| parent.source).filter(|source| source.uuid != object.uuid);
+    let mut sources = Vec::from_iter(named);
+    let mut inputs = BTreeSet::from_iter(sources.iter().map(|source| source.uuid));
+
+    let mut assumed = None;
+    if is_annotation(&object.uuid)
+        && let Some(subject) = service.catalog.open_if_readable(&object)?.as_ref().and_then(subject_of)
+        && inputs.insert(subject)
+    {
+        // A note can overtake the version that it names, and must then not be tied to the one before.
+        let is_named = |read: &ObjectRecord| parents.iter().any(|it| it.origin == read.origin && it.source.is_none());
+        let versions = service.catalog.versions(&subject)?;
+        let read = versions.iter().rfind(|version| version.stored <= record.stored);
+        assumed =
+            read.filter(|read| read.standing != ObjectStatus::Withdrawn && !is_named(read)).map(LineageSource::of);
+        sources.extend(assumed);
+    }
+
+    if !inputs.is_empty() {
+        let value = codec::encode(&DiscoveredDependent { object, assumed });
+        let row = |input| (format!("{DISCOVERED}{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()));
+        service.store.cursors.change_cursors(Vec::from_iter(inputs.into_iter().map(row)))?;
+    }
+    Ok(sources)
+}
+
+/// The parents in the share of a stored version.
+pub(crate) fn parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<Parent>, StoreError> {
+    let store = &service.store;
+    let opening = store.logs.opening(&record.object.log, record.object.index)?;
+    let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+    let Some(named) = share.and_then(|share| share.parents) else { return Ok(Vec::new()) };
+
+    let snapshot = service.membership.snapshot();
+    let mut parents = Vec::new();
+    for parent in named {
+        // The parent of an imported object is its own entry in a partner's log.
+        let Some(origin) = snapshot.roster.hub_by_log(&parent.log).map(|hub| hub.id) else { continue };
+        let index = match store.logs.index_of(&parent.log, &parent.leaf) {
+            Err(StoreError::UnknownLog { .. }) => None,
+            index => index?,
+        };
+
+        let version = index.map_or(Ok(None), |index| version_at(store, &parent.log, index))?;
+        let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
+        parents.push(Parent { log: parent.log, index, origin, source });
+    }
+    Ok(parents)
+}
+
+/// Whether no derived object is known.
+pub(crate) fn is_empty(store: &Store) -> Result<bool, StoreError> {
+    Ok(lineage::is_empty(store)? && store.cursors.cursors_from(DISCOVERED, "", 1)?.is_empty())
+}
+
+/// Prefetches the discovered dependents of these inputs.
+pub(crate) fn prefetch(store: &Store, inputs: impl Iterator<Item = ObjectUuid>) -> Prefetch {
+    store.prefetch_cursors(inputs.map(|input| format!("{DISCOVERED}{input}/")))
+}

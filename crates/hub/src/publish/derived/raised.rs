@@ -1,0 +1,210 @@
+//! Finds the parts of an input that later versions restrict. A text that may quote such a part inherits its new marking.
+//!
+//! Texts are not searched, because they can paraphrase or defang a value. Parts that a version adds or removes do not count.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::ops::RangeInclusive;
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::cti::{CtiObject, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::marking::may_quote;
+use crate::catalog::lineage::LineageSource;
+use crate::catalog::{Catalog, superseded};
+
+/// Every version.
+pub(crate) const ALL_VERSIONS: RangeInclusive<ObjectVersion> = ObjectVersion(0)..=ObjectVersion(u64::MAX);
+/// The most later versions that are compared at once, newest first. Each is also compared when it is stored.
+const LATER_VERSIONS_MAX: usize = 32;
+
+/// The parts of a version that later ones restrict.
+#[derive(Default)]
+pub(crate) struct RaisedParts {
+    /// Each new marking, with the most open label that a part with it had before.
+    markings: BTreeMap<MarkingClass, Tlp>,
+    /// Whether a version could not be compared, for example a pruned edition.
+    pub(crate) has_gaps: bool,
+}
+
+/// The markings under which each field of a version occurs.
+struct FieldMarkings {
+    classes: Vec<MarkingClass>,
+    /// A field's hash and the index of its class, sorted.
+    fields: Vec<(u64, usize)>,
+}
+
+impl RaisedParts {
+    /// Compares a source with its later versions in `among`, including those that wait for review or were refused.
+    pub(crate) fn since(
+        catalog: &Catalog,
+        source: &LineageSource,
+        among: &RangeInclusive<ObjectVersion>,
+        now: UnixSeconds,
+    ) -> Result<Self, StoreError> {
+        let copies = readable_copies(catalog, source)?;
+        let Some(base) = base_among(&copies) else { return Ok(Self { has_gaps: true, ..Self::default() }) };
+
+        let mut raised = Self { has_gaps: base.object.version != source.version, ..Self::default() };
+        let mut later = copies
+            .iter()
+            .rev()
+            .filter(|copy| copy.object.version > base.object.version && among.contains(&copy.object.version));
+        for copy in later.by_ref().take(LATER_VERSIONS_MAX) {
+            let units = || Ok(catalog.open_if_readable(&copy.object)?.map(|view| view.units().clone()));
+            raised.compare(catalog, base, &classes_of(catalog, copy)?, units, now)?;
+        }
+        raised.has_gaps |= later.next().is_some();
+
+        // Of a refused version, only the strictest marking is known, and it may be that of any part.
+        if let Some(newest) = copies.last()
+            && let Some(refused) = superseded::successor_marking(&catalog.store, newest)?
+        {
+            let refused = MarkingClass::from(&refused);
+            let known = codec::decode::<Marking>(&newest.marking, SHARE_BYTES_MAX).ok();
+            if known.is_none_or(|known| !may_quote(&MarkingClass::from(&known), &refused, now)) {
+                raised.add(Tlp::Clear, &refused);
+            }
+        }
+        Ok(raised)
+    }
+
+    /// Compares a source with a version that is not published yet.
+    pub(crate) fn by_draft(
+        catalog: &Catalog,
+        source: &LineageSource,
+        draft: &CtiObject,
+        now: UnixSeconds,
+    ) -> Result<Self, StoreError> {
+        let mut raised = Self::default();
+        let copies = readable_copies(catalog, source)?;
+        if let Some(base) = base_among(&copies) {
+            let classes = BTreeSet::from_iter(draft.units.markings()).into_iter().map(MarkingClass::from).collect();
+            raised.compare(catalog, base, &classes, || Ok(Some(draft.units.clone())), now)?;
+        }
+        Ok(raised)
+    }
+
+    /// The new markings that a text inherits if it may quote the parts up to the label `seen`.
+    pub(crate) fn inherited_by(&self, seen: Tlp) -> impl Iterator<Item = &MarkingClass> {
+        self.markings.iter().filter(move |(_, before)| **before <= seen).map(|(after, _)| after)
+    }
+
+    /// Whether a stored object has a unit that is more open than what it inherits.
+    pub(crate) fn restrict(
+        &self,
+        catalog: &Catalog,
+        derived: &ObjectRecord,
+        now: UnixSeconds,
+    ) -> Result<bool, StoreError> {
+        if self.markings.is_empty() {
+            return Ok(false);
+        }
+
+        let is_too_open = |text: &MarkingClass| self.inherited_by(text.tlp).any(|part| !may_quote(text, part, now));
+        let classes = classes_of(catalog, derived)?;
+        // Other hubs can read an object that is damaged here.
+        Ok(classes.is_empty() || classes.iter().any(is_too_open))
+    }
+
+    fn add(&mut self, before: Tlp, after: &MarkingClass) {
+        let known = self.markings.entry(after.clone()).or_insert(before);
+        *known = before.min(*known);
+    }
+
+    fn compare(
+        &mut self,
+        catalog: &Catalog,
+        base: &ObjectRecord,
+        later_classes: &BTreeSet<MarkingClass>,
+        later_units: impl FnOnce() -> Result<Option<Units>, StoreError>,
+        now: UnixSeconds,
+    ) -> Result<(), StoreError> {
+        // Most objects keep one marking throughout, and need not be opened.
+        let base_classes = classes_of(catalog, base)?;
+        self.has_gaps |= base_classes.is_empty() || later_classes.is_empty();
+        if base_classes.iter().all(|before| later_classes.iter().all(|after| may_quote(before, after, now))) {
+            return Ok(());
+        }
+
+        // One version at a time, since either may be large.
+        let hasher = RandomState::new();
+        let schema = catalog.formats.schema(&base.format);
+        let before =
+            catalog.open_if_readable(&base.object)?.map(|view| FieldMarkings::of(schema, view.units(), &hasher));
+        let after = later_units()?.map(|units| FieldMarkings::of(schema, &units, &hasher));
+        let (Some(before), Some(after)) = (before, after) else {
+            self.has_gaps = true;
+            return Ok(());
+        };
+
+        for hash in before.hashes() {
+            let new = after.classes_at(hash);
+            let old = before.classes_at(hash);
+            // A field can occur under several markings. It is restricted if it gains one, and no occurrence is as open as before.
+            for was in old.iter().filter(|was| !new.iter().any(|class| may_quote(was, class, now))) {
+                for class in new.iter().filter(|class| !old.contains(*class)) {
+                    self.add(was.tlp, class);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FieldMarkings {
+    fn of(schema: &dyn Schema, units: &Units, hasher: &RandomState) -> Self {
+        let markings = Vec::from_iter(BTreeSet::from_iter(units.markings()));
+        let mut fields = Vec::new();
+        for unit in units.iter() {
+            let class = markings.partition_point(|marking| **marking < unit.marking);
+            fields.extend(unit.attributes.iter().map(|field| (hasher.hash_one((unit.uuid, &field.value)), class)));
+            // A value may return in an element with another UUID.
+            fields.extend(schema.value(&unit).map(|field| (hasher.hash_one(&field.value), class)));
+            if unit.kind == UnitKind::Container {
+                fields.push((hasher.hash_one("container"), class));
+            }
+        }
+
+        fields.sort_unstable();
+        fields.dedup();
+        Self { classes: markings.into_iter().map(MarkingClass::from).collect(), fields }
+    }
+
+    fn hashes(&self) -> impl Iterator<Item = u64> {
+        self.fields.chunk_by(|one, next| one.0 == next.0).filter_map(|equal| Some(equal.first()?.0))
+    }
+
+    fn classes_at(&self, hash: u64) -> Vec<&MarkingClass> {
+        let start = self.fields.partition_point(|(other, _)| *other < hash);
+        let equal = self.fields.iter().skip(start).take_while(|(other, _)| *other == hash);
+        equal.filter_map(|(_, class)| self.classes.get(*class)).collect()
+    }
+}
+
+/// The copies of a source and of its later versions that are not destroyed, oldest first.
+fn readable_copies(catalog: &Catalog, source: &LineageSource) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut copies = catalog.store.catalog.object_records(&source.uuid)?;
+    copies.retain(|copy| {
+        copy.origin == source.origin && copy.object.version >= source.version && copy.data_key.is_some()
+    });
+    Ok(copies)
+}
+
+/// The most complete copy of the oldest version, which stands in for a source that is pruned.
+fn base_among(copies: &[ObjectRecord]) -> Option<&ObjectRecord> {
+    copies.iter().min_by_key(|copy| (copy.object.version, std::cmp::Reverse(copy.units)))
+}
+
+/// Empty if the copy is unreadable.
+fn classes_of(catalog: &Catalog, copy: &ObjectRecord) -> Result<BTreeSet<MarkingClass>, StoreError> {
+    Ok(catalog.summary(copy)?.into_iter().flat_map(|summary| summary.classes).collect())
+}
