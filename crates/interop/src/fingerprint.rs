@@ -109,6 +109,17 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     found
 }
 
+/// The fingerprints that a cell of a list can have, whether it becomes a value or a comment.
+pub fn in_cell(text: &str) -> Vec<Fingerprint> {
+    let mut found = of_text(FieldRoles::PROSE, text);
+    if text.len() >= VALUE_BYTES_MIN {
+        let value = Observable::read_value(text);
+        let is_personal = matches!(value, Observable::Mailbox(_));
+        found.push(Fingerprint::Value { value: value.to_string(), is_personal });
+    }
+    found
+}
+
 /// A unit's texts, except ids, handling labels and modification times. The flag is true for the title.
 pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (Cow<'u, str>, bool)> {
     let bookkeeping = FieldRoles::STRUCTURE | FieldRoles::MODIFIED | FieldRoles::PUBLISHED | FieldRoles::DATE;

@@ -101,7 +101,11 @@ impl ReportService {
         self.read(principal, permit, move |reports, reader| {
             let context = &reports.context;
             let mut draft = if uses_draft { reports.draft.load()? } else { Draft::default() };
-            if let Some(change) = pending {
+            if let Some(mut change) = pending {
+                // An object that is in the report only by its pin would vanish before it can be dropped.
+                if change.state == Some(EntryState::Dropped) && draft.state(&change.id) == EntryState::Pinned {
+                    change.state = None;
+                }
                 change.apply(&mut draft, None, &[])?;
             }
             // The numbers would tell one constituent, or another state, what the others have.

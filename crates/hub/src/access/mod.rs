@@ -33,6 +33,7 @@ mod reader;
 mod reference;
 mod service;
 mod sources;
+mod status;
 mod timeline;
 mod times;
 mod transfer;
@@ -62,6 +63,7 @@ pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, ScanStep};
 pub use service::{AccessService, AnchoringSummary};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};
+pub use status::VersionStatus;
 pub use times::ObjectTimes;
 pub use transfer::{
     DeliveredVersions, OpenOfferOutcome, OriginPublication, TransferAssessment, TransferDisclosure, TransferOffer,

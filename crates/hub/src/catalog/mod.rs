@@ -30,6 +30,7 @@ mod terms;
 mod tests;
 mod timeline;
 pub mod unreadable;
+mod value_locator;
 pub(crate) mod views;
 mod words;
 
@@ -68,6 +69,7 @@ pub use summary::{Authorship, CatalogSummary, SummaryTag, UnitClassification, so
 use terms::IndexHasher;
 pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
 pub use timeline::TimelineQuery;
+pub(crate) use value_locator::ValueLocator;
 pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
 const ONLY_REMOVALS_CACHED_MAX: u64 = 100_000;

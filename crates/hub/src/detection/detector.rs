@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use cresset_interop::benign::{BenignReason, Guard};
 use cresset_interop::indicator::{Indicator, indicators};
-use cresset_interop::observable::Observable;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -16,7 +15,7 @@ use cresset_provenance::StoreError;
 use super::assessment::{ExclusionReason, ValueAssessment, assess};
 use super::report::IndicatorReport;
 use crate::access::{AuthorisedView, Memo, ObjectHandle, ObjectSource, Query, Reader, SearchTerm, SourceGrouper};
-use crate::sightings::{LatestSightingTimes, SightingService};
+use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, values_of};
 
 /// Indicators whose values are looked up in the index together.
 const LOOKUP_BATCH: usize = 1_024;
@@ -47,7 +46,8 @@ pub struct IndicatorAssessor<'a> {
     now: u64,
     min_score: u8,
     has_scores: bool,
-    /// The values with a false-positive or expiry sighting that applies to the reader.
+    false_positives: FalsePositives,
+    /// The values of current attributes with a false-positive or expiry sighting that applies to the reader.
     disputed: BTreeSet<Box<str>>,
     disputes: OnceCell<DisputedObjects>,
     /// `None` for a value that no visible object has for detection.
@@ -93,6 +93,7 @@ impl<'a> IndicatorAssessor<'a> {
             now: sightings.log.now().0,
             min_score: 0,
             has_scores: false,
+            false_positives: sightings.false_positives()?,
             disputed: BTreeSet::new(),
             disputes: OnceCell::new(),
             assessed: RefCell::default(),
@@ -215,9 +216,14 @@ impl<'a> IndicatorAssessor<'a> {
     fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
         match self.has_scores {
             true => values_of(indicator),
-            false if self.disputed.is_empty() => Vec::new(),
-            false => values_of(indicator).into_iter().filter(|value| self.disputed.contains(value)).collect(),
+            false if self.disputed.is_empty() && self.false_positives.is_empty() => Vec::new(),
+            false => values_of(indicator).into_iter().filter(|value| self.is_disputed(value)).collect(),
         }
+    }
+
+    fn is_disputed(&self, value: &str) -> bool {
+        self.disputed.contains(value)
+            || self.false_positives.with(LatestSightingTimes::default(), &self.reader, value).is_dispute()
     }
 
     fn look_up<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
@@ -255,7 +261,8 @@ impl<'a> IndicatorAssessor<'a> {
             let known = reports.len();
             let first = source.reports.0.partition_point(|(held, ..)| &**held < value);
             for (_, uuid, report) in source.reports.0.iter().skip(first).take_while(|(held, ..)| &**held == value) {
-                reports.push((holders.len(), report.with(source.sighted.get(uuid).copied().unwrap_or_default())));
+                let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
+                reports.push((holders.len(), report.with(self.false_positives.with(sighted, &self.reader, value))));
             }
             holders.extend((reports.len() > known).then_some(source));
         }
@@ -320,6 +327,14 @@ impl<'a> IndicatorAssessor<'a> {
                 disputes.objects.extend(objects);
             }
         }
+
+        for (object, sightings) in self.sightings.reported_objects(&self.reader, &self.false_positives)? {
+            let sum = disputes.digests.entry(object).or_default();
+            for sighting in sightings {
+                *sum = sum.wrapping_add(digest(&sighting.0));
+            }
+            disputes.objects.insert(object);
+        }
         Ok(self.disputes.get_or_init(|| disputes))
     }
 }
@@ -339,18 +354,6 @@ impl Display for DetectionDecision {
             (None, None) => write!(out, "{}", self.assessment),
         }
     }
-}
-
-/// The canonical values by which reports in other objects are matched. Ports, file names, rules and text are ignored.
-fn values_of(indicator: &Indicator) -> Vec<Box<str>> {
-    let text = |observable: &Observable| match observable {
-        Observable::Service(host, _) => Some(Observable::from(host.clone()).to_string()),
-        Observable::FileName(_) | Observable::Vulnerability(_) | Observable::Text(_) => None,
-        other => Some(other.to_string()),
-    };
-    let mut values: Vec<Box<str>> = indicator.observables.iter().filter_map(text).map(Box::from).collect();
-    values.dedup();
-    values
 }
 
 fn digest(bytes: &[u8]) -> u64 {

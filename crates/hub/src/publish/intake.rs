@@ -1,6 +1,8 @@
 //! Turns a submitted file into the document that is planned: decoded, normalised, and amended by the operator's
 //! options.
 
+use std::cell::{Cell, RefCell};
+
 use cresset_crypto::random_bytes;
 use cresset_interop::feed::{Edition, ListDocument, is_imported_edition};
 use cresset_interop::intake::{
@@ -71,7 +73,7 @@ pub fn take_in(
     Ok((document, amendments))
 }
 
-/// Gives an imported edition its UUIDs. Erased values are left out, because refusing the list would stop the feed for good.
+/// Gives an imported edition its UUIDs. Values that any hub erased are left out, because refusing the list would stop the feed for good.
 pub(super) fn identify_edition(
     service: &Publisher,
     document: &[u8],
@@ -79,8 +81,23 @@ pub(super) fn identify_edition(
 ) -> Result<Edition, PublishError> {
     let secret = secret(service)?;
     let erased = service.suppressions.values();
-    let is_erased = |text: &str| !erased.is_empty() && erased.is_in_content(text);
+    let screener = service.suppressions.screening()?.map(RefCell::new);
+    let failure = Cell::new(None);
+    let is_erased = |text: &str| {
+        if !erased.is_empty() && erased.is_in_content(text) {
+            return true;
+        }
+        let Some(screener) = &screener else { return false };
+        screener.borrow_mut().refuses_cell(text).unwrap_or_else(|error| {
+            failure.set(Some(error));
+            true
+        })
+    };
+
     let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
+    if let Some(error) = failure.take() {
+        return Err(error.into());
+    }
     edition.ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))
 }
 

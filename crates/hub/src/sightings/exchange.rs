@@ -35,6 +35,10 @@ const HOUR_S: u64 = 3_600;
 
 /// Forwards sightings while the node runs.
 pub async fn run(service: Arc<SightingService>) {
+    if let Err(error) = cresset_tasks::block_in_place(|| service.backfill_values()) {
+        tracing::warn!(%error, "cannot store the values of earlier false positives; the next start tries again");
+    }
+
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let circles = Arc::new(Mutex::new(RecentAudiences::default()));

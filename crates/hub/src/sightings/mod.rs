@@ -4,7 +4,10 @@
 //! `reported` is the stored form, and `exchange` forwards them. Gateways ask policy who sees which.
 
 mod exchange;
+mod false_positive_store;
+mod false_positives;
 mod reported;
+mod reported_values;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -19,12 +22,15 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::sightings::SightingName;
 use cresset_provenance::{Store, StoreError};
 
+use self::false_positive_store::FalsePositiveStore;
 use crate::catalog::Catalog;
 use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::publish::Publisher;
 
 pub use exchange::run;
+pub use false_positives::FalsePositives;
+pub(crate) use false_positives::values_of;
 pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};
 pub(crate) use summary::compact;
 pub use summary::{AttributeSightings, LatestSightingTimes};
@@ -51,13 +57,24 @@ pub struct SightingService {
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
     disputed: parking_lot::Mutex<DisputedObjectCache>,
+    reported_values: FalsePositiveStore,
 }
 
 impl SightingService {
     pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
         let store = log.store.clone();
         let membership = log.membership.clone();
-        Self { me: log.me, store, membership, log, catalog, publisher, disputed: parking_lot::Mutex::default() }
+        let reported_values = FalsePositiveStore::new(store.clone());
+        Self {
+            me: log.me,
+            store,
+            membership,
+            log,
+            catalog,
+            publisher,
+            disputed: parking_lot::Mutex::default(),
+            reported_values,
+        }
     }
 }
 

@@ -20,12 +20,12 @@ pub struct LatestSightingTimes {
 }
 
 /// The sightings of one attribute, for all readers with the same rights.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct AttributeSightings {
     /// Those that count for every organisation.
     pub common: LatestSightingTimes,
     /// False positives and expiries that count only for the organisation that reported them.
-    disputes: BTreeMap<ObjectUuid, LatestSightingTimes>,
+    pub(super) disputes: BTreeMap<ObjectUuid, LatestSightingTimes>,
 }
 
 impl AttributeSightings {
@@ -150,7 +150,7 @@ impl SightingService {
 }
 
 impl LatestSightingTimes {
-    fn add(&mut self, other: Self) {
+    pub(super) fn add(&mut self, other: Self) {
         self.seen = self.seen.max(other.seen);
         self.false_positive = self.false_positive.max(other.false_positive);
         self.expired = self.expired.max(other.expired);

@@ -95,6 +95,7 @@ impl SightingService {
             authority,
         });
         let mut reported: Vec<ReportedSighting> = reported.collect();
+        self.store_values(&reported)?;
         let added: HashSet<ObjectUuid> = super::add(&self.log.store, &reported)?.into_iter().collect();
         reported.retain(|reported| added.contains(&reported.sighting.uuid));
         Ok(reported)
@@ -108,6 +109,10 @@ impl SightingService {
         from: &ObjectUuid,
         accepts: impl Fn(&ObjectUuid) -> bool,
     ) -> Result<bool, StoreError> {
+        if self.remove_false_positive(principal, &accepts)? {
+            return Ok(true);
+        }
+
         let store = &self.log.store;
         for name in
             store.sightings.sightings_from(from, SAME_PREFIX_MAX)?.into_iter().take_while(|name| accepts(&name.uuid))

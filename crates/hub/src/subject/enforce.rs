@@ -8,6 +8,7 @@ use cresset_provenance::objects::ObjectStatus;
 
 use super::DataSubjectService;
 use super::received::CopyErasureOutcome;
+use crate::catalog::ownership::is_redacted_here;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::returning::OUTDATED;
@@ -61,6 +62,13 @@ impl DataSubjectService {
                 let object = record.object.uuid.hyphenated();
                 let is_whole = matches!(outcome, CopyErasureOutcome::Whole(_));
                 tracing::warn!(object, is_whole, "removed an erased value from a received object");
+            }
+
+            if is_redacted_here(record) {
+                let copies = self.publisher.store.catalog.object_records(&record.object.uuid)?;
+                for copy in copies.iter().filter(|copy| copy.object.version == record.object.version) {
+                    self.yield_to_fuller_copy(copy)?;
+                }
             }
         }
         Ok(())

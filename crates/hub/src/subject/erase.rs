@@ -124,7 +124,7 @@ impl DataSubjectService {
             match self.erase_copy(&record.object, needle, true)? {
                 Some(CopyErasureOutcome::Redacted) => drop(erased.redacted.insert(record.object.version.0)),
                 Some(CopyErasureOutcome::Whole(destruction)) => erased.note_destruction(record, destruction),
-                None => {}
+                Some(CopyErasureOutcome::Replaced) | None => {}
             }
         }
         Ok(erased)

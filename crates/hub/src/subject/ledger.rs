@@ -4,13 +4,13 @@
 //! in a file in the anti-rollback fence directory, which a restore does not touch. On PostgreSQL that file is in the database, so
 //! each writer keeps a copy on its own disk.
 
-use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::DataSubjectService;
 use super::received::CopyErasureOutcome;
 use crate::catalog::ownership::is_redacted_here;
 use crate::error::ServiceError;
-use crate::withdrawal::DestructionOutcome;
+use crate::withdrawal::{DestructionOutcome, is_withdrawn};
 
 impl DataSubjectService {
     /// Finishes an interrupted erasure, and erases the listed versions that are in the store.
@@ -31,6 +31,17 @@ impl DataSubjectService {
         }
     }
 
+    /// Keeps a copy that was erased here from hiding a fuller view of its version, which may arrive at any later time.
+    pub(super) fn yield_to_fuller_copy(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+        let store = &self.publisher.store;
+        let ObjectRef { log, index, .. } = record.object;
+        let is_emptied = record.standing == ObjectStatus::Withdrawn && record.data_key.is_none();
+        if is_emptied && !is_withdrawn(store, &log, index)? && self.has_fuller_copy(record)? {
+            store.objects.set_status(&record.object, ObjectStatus::Dropped)?;
+        }
+        Ok(())
+    }
+
     /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
     fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let stored = || {
@@ -39,7 +50,7 @@ impl DataSubjectService {
         };
         let outcome = match stored()? {
             None => return Ok(false),
-            Some(record) if record.data_key.is_none() => return Ok(true),
+            Some(record) if record.data_key.is_none() => return self.yield_to_fuller_copy(&record).map(|()| true),
             Some(_) => self.erase_copy(object, &self.publisher.suppressions.erased_values(), false)?,
         };
         Ok(match (outcome, stored()?) {

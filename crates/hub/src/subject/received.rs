@@ -14,6 +14,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use minicbor::bytes::ByteVec;
 
 use super::{DataSubjectService, SubjectValueMatcher};
+use crate::catalog::ownership::is_redacted_here;
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
 use crate::publish::redaction::{RedactedView, has_value};
@@ -25,6 +26,8 @@ const REST: &str = "subject/rest";
 pub(super) enum CopyErasureOutcome {
     /// It is served without the value.
     Redacted,
+    /// It is destroyed, and a fuller copy of its version takes its place.
+    Replaced,
     /// It is destroyed as a whole, or hidden under a legal hold.
     Whole(DestructionOutcome),
 }
@@ -50,12 +53,41 @@ impl DataSubjectService {
         if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(ServiceError::internal)?;
         }
-        let Some(rest) = rest else { return Ok(Some(CopyErasureOutcome::Whole(self.destroy_copy(&record)?))) };
+        let Some(rest) = rest else { return self.erase_whole(record).map(Some) };
         *is_unfinished = true;
         self.stash_rest(&record, &rest)?;
         let outcome = self.replace_copy(&record, &rest)?;
         *is_unfinished = false;
         Ok(Some(outcome))
+    }
+
+    /// Destroys a copy of which nothing can stay.
+    fn erase_whole(&self, mut record: ObjectRecord) -> Result<CopyErasureOutcome, ServiceError> {
+        if record.standing != ObjectStatus::Admitted || !self.has_fuller_copy(&record)? {
+            return Ok(CopyErasureOutcome::Whole(self.destroy_copy(&record)?));
+        }
+
+        // After a crash, only the ledger would find a dropped copy again.
+        self.ledger.add(record.object).map_err(ServiceError::internal)?;
+        // As `Withdrawn` it would hide the fuller copy, which loses the value by itself.
+        record.standing = ObjectStatus::Dropped;
+        self.publisher.store.objects.set_status(&record.object, record.standing)?;
+
+        Ok(match self.destroy_copy(&record)? {
+            DestructionOutcome::Destroyed => CopyErasureOutcome::Replaced,
+            held @ DestructionOutcome::Held(_) => CopyErasureOutcome::Whole(held),
+        })
+    }
+
+    /// Whether another admitted view of the same version has more than this one, or has kept a rest after an erasure.
+    pub(super) fn has_fuller_copy(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
+        let copies = self.publisher.store.catalog.object_records(&record.object.uuid)?;
+        Ok(copies.iter().any(|other| {
+            other.object != record.object
+                && other.object.version == record.object.version
+                && other.standing == ObjectStatus::Admitted
+                && (other.units > record.units || is_redacted_here(other))
+        }))
     }
 
     /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.

@@ -1,5 +1,6 @@
 //! Erasures and withdrawals in every format, and what happens when their content is sent again.
 
+mod decisions;
 mod patched;
 
 use std::collections::BTreeSet;

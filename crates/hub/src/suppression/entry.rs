@@ -1,6 +1,7 @@
 //! The entries of the suppression list (`protocol-spec/13-withdrawal.md`, 13.6).
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
@@ -64,16 +65,54 @@ pub(super) struct WithdrawnVersionDigests {
     pub(super) details: Vec<KeyedDigest>,
     #[n(8)]
     pub(super) title: Option<KeyedDigest>,
+    /// For a personal-data withdrawal, how the next version differs. `None` until this hub has one.
+    #[n(9)]
+    pub(super) correction: Option<Correction>,
+    /// Whether this hub withdrew it to erase a value, which has an entry of its own. Absent in entries of 0.4 and earlier.
+    #[n(10)]
+    pub(super) has_listed_value: Option<bool>,
+}
+
+/// The first version that this hub has after a personal-data withdrawal, compared with one withdrawn version.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Correction {
+    #[n(0)]
+    pub(super) version: ObjectVersion,
+    /// The size of the copy that was compared. A fuller view of the same version may follow.
+    #[n(1)]
+    pub(super) units: u64,
+    /// The identities and content that may have been the reason for the withdrawal, sorted.
+    #[n(2)]
+    pub(super) left_out: Vec<KeyedDigest>,
+    /// `false` if `left_out` may also have what ordinary versions in between have dropped.
+    #[n(3)]
+    pub(super) is_exact: bool,
+}
+
+impl SuppressionEntry {
+    /// Its content, if it is about a version that was withdrawn for personal data.
+    pub(super) fn personal(&self) -> Option<&WithdrawnVersionDigests> {
+        match &self.content {
+            SuppressedContent::Withdrawn(withdrawn) if withdrawn.is_personal() => Some(withdrawn),
+            _ => None,
+        }
+    }
 }
 
 impl WithdrawnVersionDigests {
+    pub(super) fn is_personal(&self) -> bool {
+        self.class.0 == WithdrawReason::PersonalData
+    }
+
     /// The digests under which the version is indexed.
     pub(super) fn indexed(&self) -> impl Iterator<Item = KeyedDigest> {
         self.identities.iter().chain(&self.content).copied()
     }
 
     pub(super) fn size(&self) -> usize {
-        self.identities.len() + self.content.len() + self.details.len()
+        let left_out = self.correction.as_ref().map_or(0, |correction| correction.left_out.len());
+        self.identities.len() + self.content.len() + self.details.len() + left_out
     }
 }
 

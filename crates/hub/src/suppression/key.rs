@@ -12,13 +12,15 @@ pub(crate) type KeyedDigest = u64;
 pub(crate) struct SuppressionKey {
     mac: hmac::Key,
     filter: (u64, u64),
+    values: (u64, u64),
 }
 
 impl SuppressionKey {
     pub(crate) fn derive(secret: &[u8]) -> Self {
         let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"cresset/suppression/1\n");
-        let key = Self { mac: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()), filter: (0, 0) };
-        Self { filter: (key.digest("filter", &[0]), key.digest("filter", &[1])), ..key }
+        let key = Self { mac: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()), filter: (0, 0), values: (0, 0) };
+        let subkey = |purpose: &str| (key.digest(purpose, &[0]), key.digest(purpose, &[1]));
+        Self { filter: subkey("filter"), values: subkey("values"), ..key }
     }
 
     /// The keyed digest of `bytes`, with `purpose` as the domain separator.
@@ -28,10 +30,19 @@ impl SuppressionKey {
     }
 
     /// A digest that is cheap enough for every word of a document, and too short to identify one.
-    #[expect(deprecated, reason = "`DefaultHasher` takes no key, and its results may change with Rust's version")]
     pub(super) fn filter(&self, word: &str) -> u16 {
-        let mut hasher = std::hash::SipHasher::new_with_keys(self.filter.0, self.filter.1);
-        hasher.write(word.as_bytes());
-        hasher.finish() as u16
+        siphash(self.filter, word) as u16
     }
+
+    /// A digest that identifies a value, and is cheap enough for every row of a block list.
+    pub(crate) fn of_value(&self, value: &str) -> KeyedDigest {
+        siphash(self.values, value)
+    }
+}
+
+#[expect(deprecated, reason = "`DefaultHasher` takes no key, and its results may change with Rust's version")]
+fn siphash(key: (u64, u64), text: &str) -> u64 {
+    let mut hasher = std::hash::SipHasher::new_with_keys(key.0, key.1);
+    hasher.write(text.as_bytes());
+    hasher.finish()
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::entry::{SuppressedContent, SuppressionEntry, WithdrawnVersionDigests};
@@ -20,6 +21,8 @@ pub(super) struct SuppressionIndex {
     positions: BTreeMap<String, usize>,
     index: BTreeSet<(KeyedDigest, usize)>,
     digests: usize,
+    /// The objects that have, or had, a version that was withdrawn for personal data.
+    pub(super) personal: BTreeSet<ObjectUuid>,
     /// Erased and corrected values.
     pub(super) values: Arc<SubjectValueMatcher>,
     /// Erased values only.
@@ -29,8 +32,8 @@ pub(super) struct SuppressionIndex {
 impl SuppressionIndex {
     pub(super) fn new(key: SuppressionKey) -> Self {
         let empty = Arc::new(SubjectValueMatcher::of(&key, []));
-        let (entries, positions, index) = Default::default();
-        Self { key, entries, positions, index, digests: 0, values: empty.clone(), erased: empty }
+        let (entries, positions, index, personal) = Default::default();
+        Self { key, entries, positions, index, digests: 0, personal, values: empty.clone(), erased: empty }
     }
 
     pub(super) fn entries(&self) -> &[SuppressionEntry] {
@@ -84,6 +87,7 @@ impl SuppressionIndex {
                 self.index.extend(withdrawn.indexed().map(|digest| (digest, position)));
                 self.digests += withdrawn.size();
             }
+            self.personal.extend(entry.personal().map(|withdrawn| withdrawn.object));
             match self.entries.get_mut(position) {
                 Some(earlier) => *earlier = entry,
                 None => self.entries.push(entry),
@@ -122,7 +126,7 @@ impl SuppressionIndex {
 
 #[cfg(test)]
 mod tests {
-    use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+    use cresset_protocol::ids::ObjectVersion;
     use cresset_protocol::log::private::WithdrawCode;
 
     use super::*;
@@ -138,6 +142,8 @@ mod tests {
             content: Vec::new(),
             details: vec![0; details],
             title: None,
+            correction: None,
+            has_listed_value: None,
         };
         SuppressionEntry { name: name.to_owned(), changed, content: SuppressedContent::Withdrawn(withdrawn) }
     }

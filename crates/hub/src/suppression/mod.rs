@@ -4,6 +4,7 @@
 //! back. A backup directory has a copy as of its newest backup, for a restore on another machine.
 
 mod backup;
+mod corrections;
 mod entry;
 mod journal;
 mod key;
@@ -25,7 +26,7 @@ use tokio::sync::Notify;
 use self::entry::{SuppressedContent, SuppressionEntry, name_of_object, name_of_value, name_of_version};
 use self::journal::SuppressionFile;
 use self::list::SuppressionIndex;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Cursor};
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 
@@ -50,8 +51,8 @@ pub struct SuppressionService {
     journal: Mutex<SuppressionFile>,
     /// Whether versions may have been withdrawn that have no entry yet.
     has_pending: AtomicBool,
-    /// Held while pending versions are given their entries.
-    catching_up: Mutex<()>,
+    /// Held while the entries of versions are changed. It has the position up to which new versions were compared with them.
+    catching_up: Mutex<Option<Cursor>>,
     /// Notified when a refused version is stricter than the one that is served.
     pub(crate) outdated: Notify,
 }
@@ -66,7 +67,7 @@ impl SuppressionService {
             key,
             journal: Mutex::new(SuppressionFile::new(fence_dir)),
             has_pending: AtomicBool::new(true),
-            catching_up: Mutex::new(()),
+            catching_up: Mutex::new(None),
             outdated: Notify::new(),
         }
     }
@@ -119,6 +120,7 @@ impl SuppressionService {
     /// Lets the content of an object's withdrawn versions be published again; `false` if none is on the list.
     pub fn allow_object(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
         self.catch_up()?;
+        let _only_one = self.catching_up.lock();
         self.allow(&name_of_object(object))
     }
 

@@ -4,10 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use cresset_interop::feed::FEED_TAG;
 use cresset_interop::fingerprint::{self, Fingerprint};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
-use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::cti::{CtiObject, PathStep, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
@@ -94,6 +95,17 @@ struct DigestMatch {
     tlp: Tlp,
 }
 
+impl DigestMatch {
+    /// Whether it is a value, such as a domain, that other sources find by themselves.
+    fn is_technical_value(&self) -> bool {
+        matches!(self.source, Some((_, Fingerprint::Value { is_personal: false, .. })))
+    }
+
+    fn is_observation(&self) -> bool {
+        matches!(self.source, Some((_, Fingerprint::Observation { .. })))
+    }
+}
+
 impl SuppressionService {
     /// Starts a check; `None` if the list is empty.
     pub fn screening(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
@@ -115,6 +127,26 @@ impl SuppressionScreener<'_> {
         let arrival =
             ScreeningContext { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
         Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
+    }
+
+    /// Whether a value or comment of a list was withdrawn as personal data. An edition leaves its row out instead of being refused.
+    pub(crate) fn refuses_cell(&mut self, text: &str) -> Result<bool, StoreError> {
+        let service = self.service;
+        let list = service.list.read();
+        if list.personal.is_empty() {
+            return Ok(false);
+        }
+
+        for fingerprint in fingerprint::in_cell(text) {
+            let digest = service.key.of_fingerprint(&fingerprint);
+            let hit = DigestMatch { source: Some((0, fingerprint)), tlp: Tlp::Red };
+            for withdrawn in list.holders(digest).filter_map(|position| list.withdrawn(position)) {
+                if self.returning_part(withdrawn, &[(digest, &hit)], false)?.is_some() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) fn check(
@@ -179,8 +211,9 @@ impl SuppressionScreener<'_> {
             list.holders(*digest).for_each(|position| by_version.entry(position).or_default().push((*digest, hit)));
         }
         let is_stated = (arrival.has_stated_version)()?;
+        let is_edition = !is_stated && has_feed_tag(object);
         let mut details = None;
-        for (position, hits) in by_version.into_iter().rev() {
+        for (position, mut hits) in by_version.into_iter().rev() {
             let Some(withdrawn) = list.withdrawn(position) else { continue };
             if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
                 continue;
@@ -194,8 +227,14 @@ impl SuppressionScreener<'_> {
             if is_same && is_stated && !withdrawn.is_personal() {
                 continue;
             }
+            // Feeds that follow the same source agree in their rows without being copies of each other.
+            let is_other_feed = is_edition && !is_same && withdrawn.is_personal();
+            if is_other_feed {
+                hits.retain(|(_, hit)| !hit.is_observation());
+            }
+
             let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
-            let may_be_copy = is_same || (shared > 0 && (withdrawn.is_personal() || !is_stated));
+            let may_be_copy = is_same || (!is_other_feed && shared > 0 && (withdrawn.is_personal() || !is_stated));
             if withdrawn.is_newest && may_be_copy && shared == withdrawn.content.len() {
                 // Changing only the title counts as a correction for a new version of the same object, but not for another object.
                 let rest = || withdrawn.details.iter().chain(withdrawn.title.as_ref().filter(|_| is_same));
@@ -254,16 +293,20 @@ impl SuppressionScreener<'_> {
         hits: &[(KeyedDigest, &'h DigestMatch)],
         is_correction: bool,
     ) -> Result<Option<&'h DigestMatch>, StoreError> {
-        let next = self.service.catalog.current(&withdrawn.object)?.live();
-        // A version with a single unit is only a "superseded" notice, and does not count as a correction.
-        let has_successor = next.is_some_and(|next| next.object.version > withdrawn.version && next.units > 1);
         for (digest, hit) in hits {
             let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();
-            let is_left_out =
-                withdrawn.is_personal() && has_successor && withdrawn.content.binary_search(digest).is_ok();
+            let is_refused = match &withdrawn.correction {
+                None => is_identity,
+                Some(correction) if correction.left_out.binary_search(digest).is_ok() => {
+                    let is_content = withdrawn.content.binary_search(digest).is_ok();
+                    is_identity || (is_content && (correction.is_exact || !hit.is_technical_value()))
+                }
+                Some(_) => false,
+            };
+
             // After a source-protection withdrawal, a copy served under a stricter label does not exempt the content.
             let tlp = if withdrawn.class.0 == WithdrawReason::SourceProtection { hit.tlp } else { Tlp::Red };
-            if (is_identity || is_left_out) && !self.is_served(&withdrawn.object, *digest, hit, tlp)? {
+            if is_refused && !self.is_served(&withdrawn.object, *digest, hit, tlp)? {
                 return Ok(Some(hit));
             }
         }
@@ -322,4 +365,9 @@ impl SuppressionScreener<'_> {
         }
         Ok(())
     }
+}
+
+fn has_feed_tag(object: &CtiObject) -> bool {
+    let tag = PathStep::Tag(FEED_TAG.into());
+    object.units.of_kind(UnitKind::Tag).any(|unit| unit.attributes.iter().any(|field| field.path.contains(&tag)))
 }

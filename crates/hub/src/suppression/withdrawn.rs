@@ -45,12 +45,20 @@ impl SuppressionService {
         self.has_pending.store(true, Ordering::SeqCst);
     }
 
-    /// Adds every queued version to the list. Must run before a withdrawn copy is destroyed.
+    /// Adds every queued version to the list, and what its correction left out. Must run before any copy is destroyed.
     pub(crate) fn catch_up(&self) -> Result<(), StoreError> {
-        let _only_one = self.catching_up.lock();
-        if !self.has_pending.swap(false, Ordering::SeqCst) {
-            return Ok(());
+        let mut compared = self.catching_up.lock();
+        if self.has_pending.swap(false, Ordering::SeqCst) {
+            // A correction is often stored before its withdrawal.
+            *compared = None;
+            self.add_pending()?;
         }
+
+        *compared = self.note_corrections(*compared)?;
+        Ok(())
+    }
+
+    fn add_pending(&self) -> Result<(), StoreError> {
         let store = &self.catalog.store;
         let work = || loop {
             let rows = store.cursors.cursors_from(PENDING, "", PAGE)?;
@@ -91,16 +99,22 @@ impl SuppressionService {
         });
         let Some(record) = self.catalog.store.objects.object(object)?.filter(|_| !is_settled) else { return Ok(None) };
         let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
+        let is_own = record.origin == self.catalog.me;
+        let listed = self.values();
+        let has_listed_value = is_own && !listed.is_empty() && view.units().iter().any(|unit| listed.is_in_unit(&unit));
+
         let mut entry = WithdrawnVersionDigests {
             object: object.uuid,
             version: object.version,
             class,
-            is_own: record.origin == self.catalog.me,
+            is_own,
             is_newest,
             identities: vec![self.key.of_object(&object.uuid)],
             content: Vec::new(),
             details: Vec::new(),
             title: None,
+            correction: None,
+            has_listed_value: Some(has_listed_value),
         };
         entry.fill(&self.key, self.catalog.formats.schema(&record.format), view.units());
         Ok(Some(entry))
@@ -108,10 +122,6 @@ impl SuppressionService {
 }
 
 impl WithdrawnVersionDigests {
-    pub(super) fn is_personal(&self) -> bool {
-        self.class.0 == WithdrawReason::PersonalData
-    }
-
     fn fill(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
         let is_personal = self.is_personal();
         // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own objects and

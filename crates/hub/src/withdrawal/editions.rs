@@ -55,6 +55,9 @@ impl Withdrawals {
         let catalog = &self.publisher.catalog;
         let mut copies = Vec::new();
         for record in self.store.catalog.object_records(feed)? {
+            if record.is_content_lost() {
+                continue;
+            }
             // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
             if matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted) && catalog.is_edition(&record)? {
                 copies.push(record);

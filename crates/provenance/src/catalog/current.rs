@@ -16,7 +16,7 @@ const VERSIONS_AT_ONCE: usize = 8;
 pub enum CurrentVersion {
     /// The version to serve.
     Live(ObjectRecord),
-    /// The newest version was withdrawn or erased. No older version takes its place.
+    /// The newest version was withdrawn, erased or lost. No older version takes its place.
     Withdrawn(ObjectRecord),
     /// There is no version, apart from held or dropped ones.
     Absent,
@@ -25,7 +25,9 @@ pub enum CurrentVersion {
 impl CurrentVersion {
     fn among(records: impl Iterator<Item = ObjectRecord>) -> Self {
         match records.filter(counts).max_by_key(rank) {
-            Some(record) if record.standing == ObjectStatus::Withdrawn => Self::Withdrawn(record),
+            Some(record) if record.standing == ObjectStatus::Withdrawn || record.is_content_lost() => {
+                Self::Withdrawn(record)
+            }
             Some(record) => Self::Live(record),
             None => Self::Absent,
         }

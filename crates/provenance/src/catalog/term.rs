@@ -1,6 +1,7 @@
 //! Index terms: one byte that names their kind, and seven bytes of keyed hash.
 
 use aws_lc_rs::hmac;
+use minicbor::{Decode, Encode};
 
 use crate::catalog::Catalog;
 use crate::error::Result;
@@ -20,9 +21,11 @@ pub(super) const OVERFLOW: u64 = 1;
 pub(super) const IN_TABLE: u64 = 2;
 
 /// A key of the index, or all keys that start with the same bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Term {
+    #[n(0)]
     pub(super) first: u64,
+    #[n(1)]
     pub(super) last: u64,
 }
 

@@ -24,6 +24,8 @@ pub(super) struct IndicatorRow {
     pub(super) score: Option<u8>,
     /// Why the indicator is not used for detection, or how many sources report it.
     pub(super) verdict: String,
+    /// Whether its value is reported as a false positive, in this or another object.
+    pub(super) is_reported: bool,
     pub(super) event: Option<IntelMqEventDetails>,
 }
 
@@ -42,15 +44,17 @@ pub(super) fn rows(
     shown: &AuthorisedView,
     positions: &[usize],
 ) -> Result<Vec<IndicatorRow>, StoreError> {
-    let row = |unit| IndicatorRow { unit, score: None, verdict: String::new(), event: None };
+    let row = |unit| IndicatorRow { unit, score: None, verdict: String::new(), is_reported: false, event: None };
     let mut rows: Vec<IndicatorRow> = units::at(context, shown, positions).into_iter().map(row).collect();
     let mut by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
     // A unit is at most one indicator, so the rest of a large object need not be read.
     let all = indicators(units::schema(context, shown), shown.view()).take(positions.last().map_or(0, |at| at + 1));
     let on_page: Vec<Indicator> = all.filter(|it| it.to_detect && by_uuid.contains_key(&it.uuid)).collect();
+    let false_positives = context.sightings.false_positives()?;
     let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
     for (indicator, decision) in on_page.iter().zip(detector.decide_each(Some(shown.handle()), &on_page)?) {
         let Some(row) = by_uuid.get_mut(&indicator.uuid) else { continue };
+        row.is_reported = !false_positives.sightings_of(reader, indicator).is_empty();
         row.score = decision.is_fit().then_some(decision.score);
         row.verdict = match (decision.is_fit(), decision.assessment.hubs) {
             (false, _) => format!("Not for detection: {decision}"),

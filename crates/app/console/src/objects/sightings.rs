@@ -6,6 +6,7 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::GatewayContext;
 use cresset_hub::sightings::{SightingAuthority, SightingReporter, VisibleSighting};
+use cresset_interop::indicator::indicators;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
@@ -100,6 +101,14 @@ pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fiel
                 let own = sightings.visible(reader, shown.handle())?.into_iter().filter(is_own_false_positive);
                 for sighting in own.map(|one| one.reported.sighting).filter(|it| it.attribute == attribute) {
                     sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
+                }
+
+                // The value may have been reported in another object, which may no longer have it.
+                let schema = super::units::schema(&context, &shown);
+                for indicator in indicators(schema, shown.view()).filter(|it| it.uuid == attribute) {
+                    for sighting in sightings.false_positives()?.sightings_of(reader, &indicator) {
+                        sightings.remove_own(principal, &sighting, |uuid| *uuid == sighting)?;
+                    }
                 }
             }
         }

@@ -107,7 +107,8 @@ impl ProfileEvidence {
         is_partial: bool,
     ) -> Result<Option<ValueAssessment>, StoreError> {
         let Some((handle, indicator)) = &self.newest else { return Ok(None) };
-        if is_partial {
+        let is_reported = !context.sightings.false_positives()?.sightings_of(reader, indicator).is_empty();
+        if is_partial || is_reported {
             let detector = IndicatorAssessor::new(reader, &context.sightings)?;
             let decision = detector.decide_each(Some(handle), std::slice::from_ref(indicator))?.pop();
             let is_disputed =

@@ -7,6 +7,7 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Extracted, ObjectHandle, Reader};
 use cresset_hub::detection::IndicatorReport;
 use cresset_hub::error::ServiceError;
+use cresset_hub::sightings::FalsePositives;
 use cresset_interop::benign::Guard;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
@@ -27,6 +28,7 @@ pub(super) struct ViewRefreshInputs<'a> {
     pub(super) tables: &'a ValueTableRegistry,
     pub(super) guard: Arc<Guard>,
     pub(super) decisions: Arc<GrowthDecisions>,
+    pub(super) false_positives: FalsePositives,
 }
 
 impl ViewRefreshInputs<'_> {
@@ -47,8 +49,12 @@ impl ViewRefreshInputs<'_> {
         let mut disputed = DisputedRows::new();
         if !table.rows.is_empty() {
             let summaries = self.context.sightings.summaries_for_all(self.reader, handle)?;
-            for (at, row) in table.rows.iter().enumerate().take_while(|_| !summaries.is_empty()) {
-                let Some(sightings) = summaries.get(&row.indicator) else { continue };
+            let has_sightings = !summaries.is_empty() || !self.false_positives.is_empty();
+            let rows = if has_sightings { &*table.rows } else { &[] };
+            for (at, row) in rows.iter().enumerate() {
+                let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
+                self.false_positives.add_to(&mut sightings, self.reader, table.text(row));
+
                 let report = row.report.with(sightings.common);
                 sighted.extend((report != row.report).then_some((at, report)));
                 for organisation in sightings.disputing_organisations() {

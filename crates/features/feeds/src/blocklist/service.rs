@@ -122,7 +122,15 @@ impl BlockLists {
     pub(super) fn inputs<'a>(&'a self, reader: &'a Reader<'a>) -> Result<ViewRefreshInputs<'a>, ServiceError> {
         let guard = self.context.publisher.benign.guard();
         let decisions = self.decisions.read()?;
-        Ok(ViewRefreshInputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
+        let false_positives = self.context.sightings.false_positives()?;
+        Ok(ViewRefreshInputs {
+            context: &self.context,
+            reader,
+            tables: &self.tables,
+            guard,
+            decisions,
+            false_positives,
+        })
     }
 
     pub(super) fn now(&self) -> u64 {

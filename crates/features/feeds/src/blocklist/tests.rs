@@ -287,3 +287,27 @@ async fn a_cancelled_pass_over_all_objects_continues_and_misses_no_change() {
     assert!(refresh(&mut view, Arc::downgrade(&request)));
     assert_eq!(Vec::from_iter(view.parts.keys().copied()), [3, 4, 5].map(uuid));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_false_positive_outlives_its_attribute_for_those_who_could_see_that() {
+    let (hub, key) = start().await;
+    let constituent = hub.account_of("Grid", AccountKind::Constituent, &[]);
+    let both = async || [hub.get(&key, TEXT).await.text(), hub.get(&constituent, TEXT).await.text()];
+    let mut wrong = attribute("domain", "wrong.example");
+    wrong["uuid"] = json!(uuid(100).hyphenated());
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[wrong], &["tlp:amber", "PAP:GREEN"])).await;
+    hub.publish(MISP_MEDIA_TYPE, event(2, 1, "wrong.example", GREEN)).await;
+    assert_eq!(both().await, ["wrong.example\n"; 2]);
+
+    let account = AccountId::of_connector("a sensor");
+    let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION, assets: None };
+    let seen = hub.context.hub.now();
+    let sighting =
+        Sighting { uuid: uuid(101), event: uuid(1), attribute: uuid(100), seen, kind: SightingKind::FalsePositive };
+    hub.context.sightings.report(&reporter, vec![(sighting, String::new())]).unwrap();
+    withdraw(&hub, 1);
+    assert_eq!(both().await, ["", "wrong.example\n"]);
+
+    assert!(hub.context.sightings.remove_own(&reporter, &sighting.uuid, |uuid| *uuid == sighting.uuid).unwrap());
+    assert_eq!(both().await, ["wrong.example\n"; 2]);
+}

@@ -9,6 +9,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint};
 use cresset_hub::error::ServiceError;
+use cresset_hub::sightings::FalsePositives;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -48,6 +49,8 @@ pub(super) struct BlockListView {
     /// Where an unfinished pass over all objects continues. At a large hub, that pass takes longer than a request may.
     pub(super) unread_from: Option<ObjectUuid>,
     guard_generation: u64,
+    /// The reports that all objects outside `stale` were loaded with.
+    false_positives: Option<FalsePositives>,
     /// Objects that have changed or were forgotten, and must be loaded again.
     stale: BTreeSet<ObjectUuid>,
     /// Whether anything has changed since the guard and the growth limits were applied.
@@ -57,7 +60,12 @@ pub(super) struct BlockListView {
 
 impl BlockListView {
     pub(super) fn refresh(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
-        let ViewRefreshInputs { reader, guard, decisions, .. } = inputs;
+        let ViewRefreshInputs { reader, guard, decisions, false_positives, .. } = inputs;
+        if let Some(before) = &self.false_positives {
+            self.stale.append(&mut inputs.context.sightings.objects_affected(before, false_positives)?);
+        }
+        self.false_positives = Some(false_positives.clone());
+
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
         // A withdrawal can make room for the objects that did not fit.
         let is_gone = |uuid: &ObjectUuid| !matches!(reader.current(uuid), Ok(Some(_)));

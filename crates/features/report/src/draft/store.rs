@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Reader, VersionStatus};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::DerivationInput;
@@ -91,9 +91,12 @@ impl DraftStore {
         for mut choice in std::mem::take(&mut draft.choices) {
             let objects = std::mem::take(&mut choice.basis.objects.0);
             for object in &objects {
-                if is_live(&reader, object, now)? {
+                let status = status(&reader, object, now)?;
+                if status != VersionStatus::Withdrawn {
                     choice.basis.objects.0.insert(*object);
-                } else {
+                }
+                // A comment may quote what was erased.
+                if matches!(status, VersionStatus::Withdrawn | VersionStatus::ErasedHere) {
                     has_lost_comment |= !std::mem::take(&mut choice.comment).is_empty();
                 }
             }
@@ -105,9 +108,16 @@ impl DraftStore {
     }
 }
 
-/// Whether an object still exists, whoever may see it. A later version does not bring back one that was withdrawn.
-fn is_live(reader: &Reader<'_>, object: &DerivationInput, now: UnixSeconds) -> Result<bool, ServiceError> {
+/// What has become of the version that a choice rests on, whoever may see it. An object that is gone counts as withdrawn.
+fn status(reader: &Reader<'_>, object: &DerivationInput, now: UnixSeconds) -> Result<VersionStatus, ServiceError> {
     let versions = reader.versions(&object.uuid)?;
-    let was_withdrawn = versions.iter().any(|it| it.is_withdrawn && Some(it.object.version) == object.version);
-    Ok(!was_withdrawn && reader.current(&object.uuid)?.is_some_and(|current| !current.has_expired(now)))
+    let Some(newest) = versions.last() else { return Ok(VersionStatus::Withdrawn) };
+    let exists = matches!(reader.status(newest)?, VersionStatus::Kept | VersionStatus::Superseded);
+    if !exists || newest.has_expired(now) {
+        return Ok(VersionStatus::Withdrawn);
+    }
+
+    // A later version does not bring back one that was withdrawn.
+    let read = versions.iter().find(|it| Some(it.object.version) == object.version);
+    Ok(reader.status(read.unwrap_or(newest))?)
 }

@@ -3,8 +3,10 @@
 use cresset_gateway::accounts::AccountKind;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 use cresset_hub::withdrawal::Class;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::fixture::Browser;
 use cresset_ui::text;
@@ -225,4 +227,36 @@ async fn the_page_edits_the_same_draft() {
     browser.post("/report", &[("drop", &id(2))]).await;
     assert!(browser.get("/report").await.text().contains("Restore"));
     assert_eq!(key_points(&bench).await, ["Typed before the click.", "Grid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pinned_feed_outlives_its_editions_until_it_is_dropped() {
+    let bench = Bench::start().await;
+    let context = &bench.hub.context;
+    let edition = async |number: u8| {
+        bench.hub.hub.pass(60);
+        let query = PublishQuery {
+            format: Some("list".into()),
+            feed: Some("c2".into()),
+            label: Some("green".into()),
+            hold_s: Some(0),
+            ..PublishQuery::default()
+        };
+        let list = format!("a.example\nb.example\nc2-{number}.example\n");
+        context.publisher.publish_file(None, list.into(), query).await.unwrap().objects.remove(0).uuid
+    };
+    let feed = edition(0).await;
+    decide(&bench, json!({ "id": feed, "state": "pinned", "comment": "Worth following." })).await;
+
+    for number in 1..=8 {
+        edition(number).await;
+    }
+    let uuid = ObjectUuid::parse_hyphenated(&feed).unwrap();
+    cresset_tasks::block_in_place(|| context.withdrawals.prune_editions(&uuid, |_| Vec::new())).unwrap();
+    assert!(bench.bytes(drafted(ReportRequest::default())).await.contains("Worth following."));
+
+    // Now only its pin keeps it in the report.
+    bench.hub.hub.pass(10 * DAY_S);
+    decide(&bench, json!({ "id": feed, "state": "dropped" })).await;
+    assert!(!bench.bytes(drafted(ReportRequest::default())).await.contains("Worth following."));
 }

@@ -6,11 +6,13 @@ pub(super) const ROWS: &[&str] = &[
     "blocklist/",
     "hold/last-cancelled",
     "policy/national/",
+    "private/false-positives/",
     "private/legal-hold/",
     "private/matching/received/",
     "private/matching/usage/",
     "private/subscriptions/",
     "private/withdrawal/order/",
+    "retention/pruned/",
     "transfer-members/",
 ];
 

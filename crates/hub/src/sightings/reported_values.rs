@@ -1,0 +1,128 @@
+//! Stores the values of a false positive when it is reported, and deletes them with the report.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::sightings::SightingKind;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::sightings::SightingName;
+
+use super::false_positive_store::FalsePositive;
+use super::false_positives::values_of;
+use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingService, find, of_event};
+use crate::access::Principal;
+use crate::catalog::SearchTerm;
+
+/// A row that exists once the reports of earlier releases have their values.
+const BACKFILLED: &str = "sightings/values-backfilled";
+
+impl SightingService {
+    /// Stores the values of the false positives among sightings that are about to be added.
+    pub(super) fn store_values(&self, sightings: &[ReportedSighting]) -> Result<(), StoreError> {
+        let mut by_event = BTreeMap::<ObjectUuid, Vec<&ReportedSighting>>::new();
+        for reported in sightings.iter().filter(|reported| is_binding(reported)) {
+            if find(&self.store, &reported.name())?.is_none() {
+                by_event.entry(reported.sighting.event).or_default().push(reported);
+            }
+        }
+
+        let mut values = Vec::new();
+        for (event, sightings) in by_event {
+            values.extend(self.values_in(&event, &sightings)?);
+        }
+        self.reported_values.add(values)
+    }
+
+    /// Stores the values of the false positives that earlier releases kept only as sightings.
+    pub(super) fn backfill_values(&self) -> Result<(), StoreError> {
+        if self.store.cursors.cursor(BACKFILLED)?.is_some() {
+            return Ok(());
+        }
+
+        for event in self.disputed_objects()? {
+            let all = of_event(&self.store, &event)?;
+            let sightings: Vec<_> = all.iter().filter(|reported| is_binding(reported)).collect();
+            self.reported_values.add(self.values_in(&event, &sightings)?)?;
+        }
+        self.store.cursors.set_cursor(BACKFILLED, &[1])
+    }
+
+    /// Deletes a false positive that the principal may delete, even if its object is destroyed. Returns whether there was one.
+    pub(super) fn remove_false_positive(
+        &self,
+        principal: &Principal,
+        accepts: &dyn Fn(&ObjectUuid) -> bool,
+    ) -> Result<bool, StoreError> {
+        let may_remove = |report: &FalsePositive| {
+            report.organisation == principal.organisation
+                || (report.authority == SightingAuthority::Hub && principal.client.kind.is_own())
+        };
+        let index = self.reported_values.index()?;
+        let found = index.by_digest.values().flatten().find(|report| may_remove(report) && accepts(&report.sighting));
+        let Some(report) = found else { return Ok(false) };
+
+        // The sighting goes last, because that tells the outputs to read again.
+        self.reported_values.remove(report)?;
+        self.store.sightings.remove_sighting(&SightingName { event: report.event, uuid: report.sighting })?;
+        Ok(true)
+    }
+
+    fn values_in(&self, event: &ObjectUuid, sightings: &[&ReportedSighting]) -> Result<Vec<FalsePositive>, StoreError> {
+        let Some(record) = self.catalog.current(event)?.live() else { return Ok(Vec::new()) };
+        let indicators = self.sighted_indicators(&record, sightings)?;
+
+        let mut values = Vec::new();
+        for ReportedSighting { sighting, stored, reporter, authority } in sightings {
+            let SightingReporter::Account { organisation, .. } = reporter else { continue };
+            let Some(indicator) = indicators.get(&sighting.attribute) else { continue };
+            // TLP:RED must not affect a value that is shared more widely.
+            if !indicator.to_detect || indicator.marking.tlp == Tlp::Red {
+                continue;
+            }
+
+            for value in values_of(indicator) {
+                values.push(FalsePositive {
+                    sighting: sighting.uuid,
+                    event: *event,
+                    organisation: *organisation,
+                    authority: *authority,
+                    reported: sighting.seen.min(*stored),
+                    origin: record.origin,
+                    stored: record.stored,
+                    marking: indicator.marking.clone(),
+                    digest: self.publisher.suppressions.key.of_value(&value),
+                    locator: self.catalog.locator(&value)?,
+                });
+            }
+        }
+        Ok(values)
+    }
+
+    /// At least the sighted indicators of a version, by UUID, with markings that include the container's.
+    fn sighted_indicators(
+        &self,
+        record: &ObjectRecord,
+        sightings: &[&ReportedSighting],
+    ) -> Result<HashMap<ObjectUuid, Indicator>, StoreError> {
+        let terms: Vec<_> = sightings.iter().map(|it| SearchTerm::Element(it.sighting.attribute)).collect();
+        let Some(part) = self.catalog.open_matching(record, &terms)? else { return Ok(HashMap::new()) };
+        let container = part.view.units().of_kind(UnitKind::Container).next();
+
+        let mut found = HashMap::new();
+        for mut indicator in indicators(self.catalog.formats.schema(&record.format), &part.view) {
+            if let Some(container) = &container {
+                indicator.marking = indicator.marking.merge(&container.marking);
+            }
+            found.insert(indicator.uuid, indicator);
+        }
+        Ok(found)
+    }
+}
+
+fn is_binding(reported: &ReportedSighting) -> bool {
+    reported.sighting.kind == SightingKind::FalsePositive && reported.authority != SightingAuthority::None
+}

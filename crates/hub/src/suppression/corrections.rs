@@ -1,0 +1,148 @@
+//! Stores what a correction left out of the versions that were withdrawn for personal data (`protocol-spec/13-withdrawal.md`, 13.6).
+//!
+//! Later versions drop values for ordinary reasons, so only the first one after a withdrawal says anything about its reason.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashSet};
+
+use cresset_interop::fingerprint;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::SuppressionService;
+use super::entry::{
+    Correction, SuppressedContent, SuppressionEntry, WithdrawnVersionDigests, name_of_object, name_of_version,
+};
+use super::key::KeyedDigest;
+use crate::catalog::{Cursor, VERSION_STEP};
+
+const CHANGES_PAGE: usize = 1_024;
+
+/// The first readable version after a withdrawal.
+struct Successor<'r> {
+    record: &'r ObjectRecord,
+    is_edition: bool,
+    digests: HashSet<KeyedDigest>,
+}
+
+impl SuppressionService {
+    /// Looks for corrections of the objects that have changed since a position, or of all. Returns the next position.
+    pub(super) fn note_corrections(&self, since: Option<Cursor>) -> Result<Option<Cursor>, StoreError> {
+        if self.list.read().personal.is_empty() {
+            return Ok(None);
+        }
+
+        let head = self.catalog.head()?;
+        let objects = match since {
+            Some(since) => self.changed_between(since, head)?,
+            None => self.list.read().personal.clone(),
+        };
+        for object in &objects {
+            self.note_corrections_of(object)?;
+        }
+        Ok(Some(head))
+    }
+
+    fn changed_between(&self, since: Cursor, head: Cursor) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let mut changed = BTreeSet::new();
+        for page in self.catalog.feed(since, CHANGES_PAGE) {
+            let page = page?;
+            let list = self.list.read();
+            let objects = page.items.iter().map(|change| change.record.object.uuid);
+            changed.extend(objects.filter(|object| list.personal.contains(object)));
+            if page.next >= head {
+                break;
+            }
+        }
+        Ok(changed)
+    }
+
+    fn note_corrections_of(&self, object: &ObjectUuid) -> Result<(), StoreError> {
+        let stored = self.catalog.versions(object)?;
+        let prefix = name_of_object(object);
+        let list = self.list.read();
+        let mut withdrawn: Vec<_> = list.below(&prefix).filter_map(SuppressionEntry::personal).collect();
+        withdrawn.sort_by_key(|entry| entry.version);
+
+        let mut changes = Vec::new();
+        for withdrawal in withdrawn.split_inclusive(|entry| entry.is_newest) {
+            let Some(newest) = withdrawal.last() else { continue };
+            let Some(successor) = self.closer_successor(newest, &stored)? else { continue };
+            for entry in successor.compare(withdrawal) {
+                changes.push((name_of_version(object, entry.version), SuppressedContent::Withdrawn(entry)));
+            }
+        }
+
+        drop(list);
+        self.put(changes)
+    }
+
+    /// Opens the first version after `newest`, unless that or a closer one has been compared. Versions can arrive in any order.
+    fn closer_successor<'r>(
+        &self,
+        newest: &WithdrawnVersionDigests,
+        stored: &'r [ObjectRecord],
+    ) -> Result<Option<Successor<'r>>, StoreError> {
+        for record in stored {
+            let version = record.object.version;
+            // A version with a single unit is only a notice that the object is no longer shared with this hub.
+            if version <= newest.version || record.data_key.is_none() || record.units <= 1 {
+                continue;
+            }
+            if let Some(known) = &newest.correction
+                && (known.version, Reverse(known.units)) <= (version, Reverse(record.units))
+            {
+                break;
+            }
+            let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
+
+            let schema = self.catalog.formats.schema(&record.format);
+            let mut digests = HashSet::new();
+            for unit in view.units().iter() {
+                digests.extend(fingerprint::in_unit(schema, &unit).iter().map(|it| self.key.of_fingerprint(it)));
+            }
+            return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, digests }));
+        }
+        Ok(None)
+    }
+}
+
+impl Successor<'_> {
+    /// Adds the correction to the entries of one withdrawal, which are given oldest first.
+    fn compare(&self, withdrawal: &[&WithdrawnVersionDigests]) -> Vec<WithdrawnVersionDigests> {
+        let Some(newest) = withdrawal.last() else { return Vec::new() };
+        let is_exact = self.shows_reason(newest);
+
+        let mut compared = Vec::new();
+        for &entry in withdrawal {
+            let is_newest = entry.version == newest.version;
+            let is_listed_elsewhere =
+                newest.has_listed_value == Some(true) || (is_exact && self.is_edition && !is_newest);
+
+            let mut left_out = BTreeSet::new();
+            if !is_listed_elsewhere {
+                left_out.extend(entry.indexed().filter(|digest| !self.digests.contains(digest)));
+            }
+
+            let correction = Correction {
+                version: self.record.object.version,
+                units: self.record.units,
+                left_out: left_out.into_iter().collect(),
+                is_exact: is_exact && is_newest,
+            };
+            compared.push(WithdrawnVersionDigests { correction: Some(correction), ..entry.clone() });
+        }
+        compared
+    }
+
+    /// Whether all that it lacks was removed on purpose. A hub that was away may have missed versions on either side of a correction.
+    fn shows_reason(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+        // That is how an erasure numbers the version that it publishes.
+        let is_next = self.record.object.version.0 == withdrawn.version.0.saturating_add(VERSION_STEP);
+        let is_own_edit = withdrawn.is_own && !self.is_edition;
+        let lacking = withdrawn.content.iter().filter(|digest| !self.digests.contains(digest));
+
+        is_next || is_own_edit || lacking.count() == 1
+    }
+}
