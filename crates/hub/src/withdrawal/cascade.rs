@@ -12,16 +12,16 @@ use std::time::Duration;
 use cresset_interop::annotation::is_annotation;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::class::is_stronger_class;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, is_withdrawn, rows};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::own_versions;
-use crate::catalog::{ChangeKind, Cursor, Follower};
+use crate::catalog::{ChangeKind, Cursor, Follower, superseded};
 use crate::error::ServiceError;
-use crate::publish::derived::dependents::{self, Dependent};
+use crate::publish::derived::dependents::{self, Dependent, Parent};
 use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, lacking};
 
 /// Key prefix for withdrawn objects with unprocessed dependents. The key includes the class, so a stronger one is not lost.
@@ -30,6 +30,11 @@ const QUEUED: &str = "withdrawal/cascade/";
 const FEED: &str = "withdrawal/cascade-feed";
 /// Key of a row that exists once the feed was rewound, to discover the inputs of what earlier releases stored.
 const REWOUND: &str = "withdrawal/cascade-rewound";
+/// Key prefix for the received copies that name a parent which this hub has not opened yet.
+const EARLY: &str = "withdrawal/cascade-early/";
+/// How many of those are examined in a round for each log, and for how long. After that, only their owner takes them back.
+const EARLY_PER_LOG_MAX: usize = 256;
+const EARLY_WAIT_S: u64 = 7 * 86_400;
 /// Openings at most this far apart in a log are prefetched as one range.
 const PREFETCH_GAP_MAX: u64 = 8;
 /// Lets changes gather, so that a bulk import is examined in pages.
@@ -70,6 +75,11 @@ pub(super) fn queue_examination(uuid: &ObjectUuid, update: &mut WithdrawalBatch)
     update.cursors.push(rows::put(format!("{QUEUED}{uuid}/superseded"), uuid));
 }
 
+/// The parents that this hub has not opened. Those of the object's own hub do not count, since that hub takes back both together.
+fn unopened<'p>(derived: &'p ObjectRecord, parents: &'p [Parent]) -> impl Iterator<Item = &'p Parent> {
+    parents.iter().filter(move |parent| parent.source.is_none() && parent.origin != derived.origin)
+}
+
 impl Withdrawals {
     /// The served objects, of any hub, that go when all versions of an object are withdrawn.
     pub fn derived_objects(&self, uuid: &ObjectUuid) -> Result<BTreeSet<ObjectUuid>, StoreError> {
@@ -87,9 +97,10 @@ impl Withdrawals {
 
     /// One round; returns whether there may be more to do.
     pub(super) fn cascade(&self) -> Result<bool, ServiceError> {
-        // Run both steps even if one fails.
+        // Run all steps even if one fails.
         let stored = self.examine_stored();
         let withdrawn = self.examine_queued();
+        self.examine_early()?;
         Ok(stored? | withdrawn?)
     }
 
@@ -163,17 +174,56 @@ impl Withdrawals {
         let parents = dependents::parents(&self.publisher, record)?;
         let sources = dependents::discover(&self.publisher, record, &parents)?;
 
-        // A hub that was away never opens a withdrawn input, and knows only its leaf.
-        for parent in parents.iter().filter(|parent| parent.origin != record.origin) {
-            if let Some(index) = parent.index
-                && is_withdrawn(&self.store, &parent.log, index)?
-            {
-                self.hide_received(record)?;
-            }
+        if record.standing == ObjectStatus::Admitted && unopened(record, &parents).next().is_some() {
+            let name = rows::of_leaf(EARLY, &record.object.log, record.object.index);
+            self.store.cursors.change_cursors(vec![rows::put(name, &record.object)])?;
         }
 
         let dependent = |source| Dependent { record: record.clone(), source, is_declared: false };
         self.follow_inputs(sources.into_iter().map(dependent), &ALL_VERSIONS)
+    }
+
+    /// Examines the copies that arrived before one of their parents.
+    fn examine_early(&self) -> Result<(), ServiceError> {
+        if self.store.cursors.cursors_from(EARLY, "", 1)?.is_empty() {
+            return Ok(());
+        }
+
+        for log in self.store.logs.logs()? {
+            for (_, row) in self.store.cursors.cursors_from(&format!("{EARLY}{}/", log.id), "", EARLY_PER_LOG_MAX)? {
+                let copy: ObjectRef =
+                    minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
+                if self.settle_early(&copy)? {
+                    self.store.cursors.remove_cursor(&rows::of_leaf(EARLY, &copy.log, copy.index))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the copy no longer waits for a parent.
+    fn settle_early(&self, copy: &ObjectRef) -> Result<bool, ServiceError> {
+        let copies = self.store.catalog.object_records(&copy.uuid)?;
+        let served = copies.iter().find(|record| record.object == *copy && record.standing == ObjectStatus::Admitted);
+        let Some(record) = served else { return Ok(true) };
+
+        // A hub that was away never opens an input that was taken back, and knows only its leaf.
+        let parents = dependents::parents(&self.publisher, record)?;
+        for parent in unopened(record, &parents) {
+            let has_case = parent.index.map_or(Ok(false), |index| is_withdrawn(&self.store, &parent.log, index))?;
+            if has_case || superseded::has_ended(&self.store, &parent.leaf)? {
+                self.hide_received(record)?;
+                return Ok(true);
+            }
+        }
+
+        let is_recent = self.log.now().0 < record.stored.0.saturating_add(EARLY_WAIT_S);
+        if is_recent && unopened(record, &parents).next().is_some() {
+            return Ok(false);
+        }
+
+        self.examine_undeclared(record)?;
+        Ok(true)
     }
 
     fn examine_dependents(

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::annotation::{is_annotation, subject_of};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{Prefetch, Store, StoreError};
@@ -32,11 +32,12 @@ pub(crate) struct Dependent {
 /// An input as the share of a derived object names it.
 pub(crate) struct Parent {
     pub(crate) log: LogId,
+    pub(crate) leaf: NodeHash,
     /// `None` until this hub has mirrored the leaf.
     pub(crate) index: Option<LeafIndex>,
     pub(crate) origin: HubId,
     /// `None` until this hub has opened the leaf.
-    source: Option<LineageSource>,
+    pub(crate) source: Option<LineageSource>,
 }
 
 #[derive(Encode, Decode)]
@@ -157,7 +158,7 @@ pub(crate) fn parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<
 
         let version = index.map_or(Ok(None), |index| version_at(store, &parent.log, index))?;
         let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
-        parents.push(Parent { log: parent.log, index, origin, source });
+        parents.push(Parent { log: parent.log, leaf: parent.leaf, index, origin, source });
     }
     Ok(parents)
 }

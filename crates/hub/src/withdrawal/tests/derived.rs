@@ -370,9 +370,10 @@ async fn a_hub_that_never_got_a_withdrawn_input_hides_what_is_derived_from_it() 
     share(&lu, 12, GREEN, None, &[2]).await;
     withdraw(at, 1, Class::PersonalData);
 
+    replicate(&lu, &ee);
+    cascade(&ee);
     super::mirror(at, &ee);
     super::work(&ee);
-    replicate(&lu, &ee);
     cascade(&ee);
     assert_eq!([11, 12].map(|number| is_served(&ee, number)), [false, true]);
 }
