@@ -85,7 +85,7 @@ fn tlp_2(tlp: Tlp) -> serde_json::Value {
 }
 
 /// A statement marking whose id is derived from its text, so that it is the same at every hub.
-fn statement(text: &str) -> serde_json::Value {
+pub(super) fn statement(text: &str) -> serde_json::Value {
     json!({
         "type": "marking-definition", "spec_version": "2.1",
         "id": format!("marking-definition--{}", Uuid::new_v5(&STATEMENTS, text.as_bytes())),

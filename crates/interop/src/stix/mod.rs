@@ -17,6 +17,7 @@ mod lattice;
 mod links;
 mod meanings;
 mod object_markings;
+mod pap;
 mod pattern;
 mod references;
 mod schema;

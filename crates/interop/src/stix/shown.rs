@@ -9,6 +9,7 @@ use cresset_protocol::object::view::VerifiedView;
 use super::definition::id_of_colour;
 use super::document::{DocumentShape, OBJECTS, ObjectEditor, strings};
 use super::lattice::with;
+use super::pap::RedPapLabeller;
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
 use super::validate::{InvalidStixObject, is_essential, is_observable, text, validate};
@@ -36,6 +37,11 @@ pub(crate) fn each_object(
     mut visit: impl FnMut(&Value<'_>, Marking),
 ) -> Result<Vec<Loss>, RebuildError> {
     let own = own_markings(view);
+    let mut labeller = match defaults {
+        DefaultTlpMode::Written => RedPapLabeller::of(view)?,
+        DefaultTlpMode::Implied => None,
+    };
+
     let mut invalid = BTreeMap::<String, usize>::new();
     json::each_member(view.units(), &[OBJECTS], |member| {
         let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
@@ -43,6 +49,11 @@ pub(crate) fn each_object(
         let repaired = repair(&object, marking, view.is_full(), defaults);
         let repaired = repaired.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
         let object = repaired.map_err(RebuildError::Value)?.unwrap_or(object);
+
+        let labelled = labeller.as_mut().and_then(|it| it.label(&object, marking, &granular_definitions(&object)));
+        let labelled = labelled.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
+        let object = labelled.map_err(RebuildError::Value)?.unwrap_or(object);
+
         match (validate(&object), text(&object, "type")) {
             // Earlier releases accepted patterns of any size, so pass them through unparsed.
             (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
@@ -52,6 +63,10 @@ pub(crate) fn each_object(
         }
         Ok(())
     })?;
+
+    if let Some((definition, marking)) = labeller.and_then(RedPapLabeller::into_definition) {
+        visit(&json::parse(definition.as_bytes()).map_err(RebuildError::Value)?, marking);
+    }
     let loss = |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
     Ok(invalid.into_iter().map(loss).collect())
 }

@@ -291,3 +291,22 @@ fn many_statements_are_kept_in_part_and_said_to_be() {
     let licences = &marked.elements.last().unwrap().marking.licences;
     assert_eq!((licences.len(), licences.contains("further terms in the document")), (9, true));
 }
+
+#[test]
+fn pap_red_in_a_text_is_served_as_a_marking() {
+    let time = "2026-03-01T12:00:00.000Z";
+    let bundle = serde_json::json!({
+        "type": "bundle", "id": "bundle--0b5c1d2e-17d4-4cbf-938f-000000000001",
+        "objects": [{
+            "type": "indicator", "spec_version": "2.1", "id": "indicator--8e2e2d2b-17d4-4cbf-938f-000000000002",
+            "created": time, "modified": time, "valid_from": time, "description": "PAP:RED", "labels": ["tlp:green"],
+            "pattern_type": "stix", "pattern": "[domain-name:value = 'a.example']",
+        }],
+    });
+    let parsed = crate::Format::parse_one(&super::StixFormat, bundle.to_string().as_bytes()).unwrap();
+    let view = crate::misp::server::tests::view_of(&parsed, &|_| true);
+
+    let served = crate::convert::to_stix(&crate::Formats::default(), &view).unwrap().objects;
+    let definition = served.iter().find(|it| it.json.contains(r#""statement":"PAP:RED""#)).unwrap();
+    assert!(served[0].id.starts_with("indicator") && served[0].json.contains(&definition.id));
+}

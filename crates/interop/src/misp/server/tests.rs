@@ -12,7 +12,7 @@ use crate::misp::MispFormat;
 use crate::{Format, ParsedObject};
 
 /// A recipient's view of an event.
-pub(super) fn view_of(parsed: &ParsedObject, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
+pub(crate) fn view_of(parsed: &ParsedObject, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
     let object = &parsed.object;
     let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
     let published = PublishedObject::new(object, &tree);
