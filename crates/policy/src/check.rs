@@ -22,6 +22,7 @@ pub use self::{PolicyCheckReport as Checked, PolicyFinding as Finding, SourceLoc
 mod finding;
 
 mod dead;
+mod one_sided;
 
 /// The result of checking a policy layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -62,6 +63,7 @@ pub fn check(
         statements(source.text()).into_iter().for_each(|statement| checking.statement(statement));
         let PolicyChecker { loading, written, mut found, .. } = checking;
         found.extend(dead::faults(&written, &known));
+        found.extend(one_sided::faults(&written));
         found.sort_by_key(|fault| fault.range.start);
         let ids = written.iter().filter_map(|one| one.policy.annotation("id"));
         Ok(PolicyCheckReport {

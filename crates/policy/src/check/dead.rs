@@ -11,7 +11,7 @@ use crate::engine::is_among;
 use crate::statement::Statement;
 
 /// Above this number of rules, the pairwise comparison is skipped.
-const COMPARED_MAX: usize = 1_000;
+pub(super) const COMPARED_MAX: usize = 1_000;
 
 /// A successfully loaded policy with its source statement.
 pub(super) struct ParsedPolicy<'a> {

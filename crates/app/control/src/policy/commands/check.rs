@@ -28,9 +28,18 @@ pub(super) fn below(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle
 
 /// Prints the file and line of each error in rejected national policies. The hub cannot, because it sees only their joined text.
 pub(crate) fn point_out(client: &ControlClient, source: &PolicySourceText) {
+    print_findings(client, source, |checked| !checked.is_ok());
+}
+
+/// Prints the warnings about national policies that the hub has accepted.
+pub(super) fn warn(client: &ControlClient, source: &PolicySourceText) {
+    print_findings(client, source, |checked| !checked.findings.is_empty());
+}
+
+fn print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: fn(&PolicyCheckReport) -> bool) {
     let below: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(agreed(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)
-        && !checked.is_ok()
+        && is_wanted(&checked)
     {
         // If stderr is closed, there is nowhere to report that.
         let _ = io::stderr().lock().write_all(text(&checked).as_bytes());

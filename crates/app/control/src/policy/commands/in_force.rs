@@ -18,7 +18,9 @@ pub(super) fn adopt(client: &ControlClient, arguments: &AdoptArguments, output: 
         policies: source.text().to_owned(),
         reason: arguments.reason.clone(),
     };
-    order(client, "/v1/policy", &request, output).inspect_err(|_| check::point_out(client, &source))
+    order(client, "/v1/policy", &request, output)
+        .inspect(|_| check::warn(client, &source))
+        .inspect_err(|_| check::point_out(client, &source))
 }
 
 pub(super) fn show(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
