@@ -1,0 +1,95 @@
+//! Finds rules that forbid only one of `serve` and `export`. A read asks for one of the two, so the other stays open.
+
+use cedar_policy::pst::{BinaryOp, Expr, Literal};
+use cedar_policy::{ActionConstraint, Effect, Policy, PrincipalConstraint};
+
+use super::dead::{COMPARED_MAX, ParsedPolicy};
+use super::{Severity, UnlocatedFinding};
+use crate::condition::{ConditionTerm, attribute, terms};
+
+const SERVE: &str = "serve";
+const EXPORT: &str = "export";
+
+const SERVE_ONLY: &str = "this rule forbids `serve` but not `export`: it does not apply to constituents and systems, \
+    nor to block lists, TAXII, feeds and CSV files";
+const SERVE_HINT: &str = r#"write action in [Action::"serve", Action::"export"]"#;
+const EXPORT_ONLY: &str = "this rule forbids `export` but not `serve`: people of your own organisation still read \
+    the data, in the console and the MISP API";
+const EXPORT_HINT: &str =
+    r#"write action in [Action::"serve", Action::"export"], or name the outputs that you mean with context.surface"#;
+
+/// Returns a warning for each such rule, unless another rule closes the gap or the condition shows that it is intended.
+pub(super) fn faults(written: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
+    let rules: Vec<ForbidRule<'_>> = written.iter().filter_map(ForbidRule::of).collect();
+
+    let mut faults = Vec::new();
+    for rule in &rules {
+        let (named, missing, message, hint) = match (rule.forbids(SERVE), rule.forbids(EXPORT)) {
+            (true, false) => (SERVE, EXPORT, SERVE_ONLY, SERVE_HINT),
+            (false, true) if !rule.is_about_exports() => (EXPORT, SERVE, EXPORT_ONLY, EXPORT_HINT),
+            _ => continue,
+        };
+        if rules.iter().take(COMPARED_MAX).any(|other| other.forbids(missing) && other.applies_whenever(rule)) {
+            continue;
+        }
+
+        faults.push(UnlocatedFinding {
+            severity: Severity::Warning,
+            message: message.to_owned(),
+            hint: hint.to_owned(),
+            range: rule.parsed.statement.find(named),
+        });
+    }
+    faults
+}
+
+struct ForbidRule<'a> {
+    parsed: &'a ParsedPolicy<'a>,
+    terms: Vec<ConditionTerm>,
+}
+
+impl<'a> ForbidRule<'a> {
+    fn of(parsed: &'a ParsedPolicy<'a>) -> Option<Self> {
+        if parsed.policy.effect() != Effect::Forbid {
+            return None;
+        }
+        Some(Self { parsed, terms: terms(&parsed.policy)? })
+    }
+
+    const fn policy(&self) -> &Policy {
+        &self.parsed.policy
+    }
+
+    fn forbids(&self, action: &str) -> bool {
+        match self.policy().action_constraint() {
+            ActionConstraint::Any => true,
+            ActionConstraint::Eq(named) => named.id().unescaped() == action,
+            ActionConstraint::In(all) => all.iter().any(|named| named.id().unescaped() == action),
+        }
+    }
+
+    /// Whether it applies whenever `other` does, apart from the action.
+    fn applies_whenever(&self, other: &Self) -> bool {
+        let principals = self.policy().principal_constraint();
+        (principals == PrincipalConstraint::Any || principals == other.policy().principal_constraint())
+            && self.policy().resource_constraint() == other.policy().resource_constraint()
+            && self.terms.iter().all(|term| other.terms.contains(term))
+    }
+
+    /// Whether its condition could not apply to `serve` anyway.
+    fn is_about_exports(&self) -> bool {
+        self.terms.iter().any(|term| reads_surface(&term.expr) || excludes_people(term))
+    }
+}
+
+fn reads_surface(expr: &Expr) -> bool {
+    expr.reduce(&|part| attribute(part).map(|name| name == "context.surface"), &|left, right| left || right, false)
+}
+
+/// Whether a term rules out accounts of the kind `person`, the only ones for which `serve` is asked.
+fn excludes_people(term: &ConditionTerm) -> bool {
+    let Expr::BinaryOp { op: BinaryOp::Eq, left, right } = &*term.expr else { return false };
+    let Expr::Literal(Literal::String(kind)) = &**right else { return false };
+
+    attribute(left).as_deref() == Some("principal.kind") && term.holds != (kind.as_str() == "person")
+}
