@@ -14,7 +14,7 @@ use cresset_provenance::{ProcessedLeaf, StoreError};
 use super::open::{self, DecryptionOutcome};
 use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
-    ReceivedEnvelope, admit, defer, inbox, take_all,
+    ReceivedEnvelope, admit, blocked, defer, inbox, take_all,
 };
 use crate::catalog::{history, lineage, partner_rosters};
 use crate::review::CASES_PER_LOG_MAX;
@@ -48,6 +48,10 @@ impl<'a> IngestBatch<'a> {
                 &open::AudienceKeys::of(self.ingest, std::slice::from_ref(&received)),
                 &received,
             ),
+            // Its origin was blocked while it was being decrypted.
+            Ok(DecryptionOutcome::View(_)) if blocked::must_wait(self.ingest, &received) => {
+                Ok(DecryptionOutcome::KeptFirst)
+            }
             // The peer sent the wrong bytes, so the leaf keeps waiting for its envelope.
             Err(error @ ReceiveError::Body) => return Err(error),
             opened => opened,

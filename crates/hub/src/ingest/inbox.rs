@@ -12,6 +12,7 @@ use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
+use super::blocked::is_blocked;
 use super::open::is_excluded;
 use super::{
     ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer, take_all,
@@ -35,6 +36,8 @@ pub(crate) fn work_off(
     let releases = ingest.intake.releases();
     let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
+    let snapshot = ingest.membership.snapshot();
+    due.retain(|(log, ..)| !is_blocked(&snapshot, log));
     let mut fetch = |leaf: LeafPosition, header: &EnvelopeHeader| {
         if let Some(input) = wanted(ingest, leaf, header) {
             queue.apply(input);

@@ -5,6 +5,7 @@
 
 mod admit;
 mod batch;
+mod blocked;
 mod checks;
 mod error;
 mod inbox;
@@ -176,7 +177,7 @@ pub enum IngestOutcome {
     AwaitsKey,
     /// Handled later: a patch, or a transferred object that waits for the partner's roster or for an earlier withdrawal.
     Postponed,
-    /// Stored for other hubs; it is opened next from the inbox.
+    /// Stored for other hubs; it is opened from the inbox, next or once its origin is unblocked.
     KeptFirst,
     /// This version cannot read it; it is tried again after the next start.
     Deferred,

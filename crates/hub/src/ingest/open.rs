@@ -28,7 +28,7 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
-use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, checks};
+use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, blocked, checks};
 use crate::catalog::stored_view;
 use crate::publish::redaction::{RedactedView, has_value};
 use crate::withdrawal;
@@ -53,6 +53,7 @@ pub(super) enum DecryptionOutcome {
     /// Encrypted with a shared audience key that has not arrived yet.
     AwaitsKey,
     /// Large: it is stored first, so that hubs which fetch it from here do not wait for the decryption.
+    /// An envelope of a blocked hub is stored likewise.
     KeptFirst,
     Known,
     /// It was withdrawn or erased.
@@ -142,6 +143,9 @@ fn open_or_skip(
         return Ok(opened);
     }
     if received.arrival == ArrivalRoute::Fetched && received.log != ingest.log.id && received.is_large() {
+        return Ok(DecryptionOutcome::KeptFirst);
+    }
+    if blocked::must_wait(ingest, received) {
         return Ok(DecryptionOutcome::KeptFirst);
     }
     if !received.leaf.kind.is_known() {
