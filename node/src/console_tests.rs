@@ -286,6 +286,24 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_version_for_nobody_is_offered_only_if_it_replaces_one() {
+    let bench = Bench::start().await;
+    let operator = bench.person(&[Publishes]).await;
+    let amber = event(1, "amber", &[""]).replace("1790000000", "1790000100");
+    let idle = operator.submit("/release", &[("text", &amber)]).await;
+    assert!(!operator.get(&idle).await.text().contains(r#"value="release""#));
+
+    let green = event(1, "green", &[""]).into_bytes();
+    bench.hub.node.control.publishing.publish(OPERATOR, green, PublishQuery::default()).await.unwrap();
+    let plan = operator.submit("/release", &[("text", &amber)]).await;
+    assert!(operator.get(&plan).await.text().contains(r#"value="release""#));
+
+    let result = operator.post(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
+    assert!(result.text().contains("<h1>Stored at this hub only</h1>"));
+    assert!(result.text().contains(": told that it is superseded."));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_is_forgotten_when_it_expires_or_a_data_subject_is_erased() {
     use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 

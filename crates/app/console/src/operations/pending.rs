@@ -37,6 +37,8 @@ pub(crate) struct PendingPlan {
     pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
     /// For each entry of `objects`, the stored objects that it changes.
     pub(crate) affected: Vec<Vec<AffectedObject>>,
+    /// Whether executing it releases or stores anything.
+    pub(crate) has_effect: bool,
 }
 
 #[derive(Clone)]

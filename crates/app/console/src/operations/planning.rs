@@ -103,6 +103,7 @@ impl ConsoleReleasePlanner {
             is_author_only,
             approvals: state.approved_by.iter().map(|by| act(by.uid, UnixSeconds(by.at))).collect(),
             outdated: state.outdated,
+            has_effect: plan.has_effect,
             asks_about_text: self.asks_about_text(&plan),
             layout: plan.input.layout.clone(),
             objects,
@@ -256,6 +257,7 @@ impl ConsoleReleasePlanner {
         let [a, b, c, d, e, f, ..] = plan.digest().0;
         let mut notes = input.notes.clone();
         let name = (maker, user_name(&self.documents.accounts, maker));
+        let has_effect = answer.objects.iter().any(PublishedObject::has_effect);
         let affected = answer.objects.iter().map(|object| object.affected.clone()).collect();
         let objects = views.into_iter().zip(answer.objects).map(|(view, object)| {
             let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object, &name)).collect();
@@ -263,7 +265,7 @@ impl ConsoleReleasePlanner {
         });
         let objects = objects.collect();
         let id = u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
-        Ok(PendingPlan { id, plan, file, maker, input, terms, objects, affected })
+        Ok(PendingPlan { id, plan, file, maker, input, terms, objects, affected, has_effect })
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
@@ -376,8 +378,6 @@ fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<Stri
     warnings.extend(object.quality.guarded.iter().map(|guarded| {
         format!("{} is {}: it is shared as context, but left out of block lists", guarded.value, guarded.reason)
     }));
-    warnings.extend(object.earlier.iter().map(|earlier| {
-        format!("{} will not get this version, but have version {}", earlier.hubs.join(", "), earlier.version)
-    }));
+    warnings.extend(object.earlier.iter().map(|earlier| earlier.summary(object)));
     warnings
 }

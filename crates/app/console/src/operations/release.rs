@@ -74,6 +74,8 @@ pub(crate) struct ReleasePlanView {
     /// Why the plan can no longer be executed.
     pub(crate) outdated: Option<String>,
     pub(crate) objects: Vec<PlannedObject>,
+    /// Whether executing it releases or stores anything.
+    pub(crate) has_effect: bool,
     /// Whether the operator must confirm that text which the hub could not interpret does not restrict the release.
     pub(crate) asks_about_text: bool,
     /// How each column and line of an indicator list was interpreted.

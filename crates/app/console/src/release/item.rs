@@ -73,9 +73,7 @@ pub(super) async fn act(
             match viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await? {
                 Ok(ActionResult::See(path)) => return Ok(Redirect::to(&path).into_response()),
                 Ok(ActionResult::Released(objects)) => {
-                    let is_logged = objects.iter().any(|object| object.release.is_some());
-                    let page =
-                        viewer.page(navigation::RELEASE, if is_logged { "Released" } else { "Nothing was released" });
+                    let page = viewer.page(navigation::RELEASE, ReleasedPage::title(&objects));
                     return render(&ReleasedPage { page, objects });
                 }
                 Err(error) => form.refuse("", error)?,
@@ -174,6 +172,24 @@ impl PendingItemAction {
 }
 
 impl ReleasedPage {
+    fn title(objects: &[PublishedObject]) -> &'static str {
+        if objects.iter().any(|object| object.release.is_some() && object.not_released.is_none()) {
+            "Released"
+        } else if objects.iter().any(|object| object.release.is_some()) {
+            "Stored at this hub only"
+        } else {
+            "Nothing was released"
+        }
+    }
+
+    /// What became of the earlier versions at other hubs. Nothing did unless the object was logged.
+    fn earlier_versions(object: &PublishedObject) -> Vec<String> {
+        if object.release.is_none() {
+            return Vec::new();
+        }
+        object.earlier.iter().map(|earlier| earlier.summary(object)).collect()
+    }
+
     fn refusal(object: &PublishedObject) -> Option<&str> {
         object.refused.as_deref().or(object.not_released.as_ref().map(|why| why.reason.as_str()))
     }

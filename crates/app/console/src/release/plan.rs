@@ -29,7 +29,7 @@ pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_
     let pager = Pager::new(&form, plan.objects.iter().map(|object| object.view.view().units().len()).sum(), is_red);
     let matrix = PlanMatrix::new(context, &plan.objects, pager.range());
     let needs_sign_in = !plan.second_person.is_empty() && !context.publisher.policy.second_person.counts(viewer.method);
-    let is_open = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && !matrix.recipients.is_empty();
+    let is_open = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
     let needs_other = !plan.second_person.is_empty() && plan.approvals.iter().all(|approval| approval.user == me);
     let choices = if plan.is_contribution { ReleaseFormChoices::of_contribution } else { ReleaseFormChoices::new };
     let page = PlanPage {
