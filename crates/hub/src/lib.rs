@@ -30,6 +30,7 @@
 //! | [`sync`] | Replication |
 //! | [`lifecycle`] | Enrol, rotate, recover, leave |
 //! | [`history`] | Earlier objects for new members |
+//! | [`missed`] | Updates for hubs that were blocked or suspended |
 //! | [`startup`] | Builds the services and lists their background tasks |
 
 #![warn(missing_docs)]
@@ -54,6 +55,7 @@ pub mod inputs;
 pub mod lifecycle;
 pub mod log;
 pub mod membership;
+pub mod missed;
 pub mod order;
 pub mod parallel;
 pub mod policy;

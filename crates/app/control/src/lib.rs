@@ -154,6 +154,7 @@ impl ControlServices {
         };
         Self {
             status: StatusService {
+                missed: services.missed.clone(),
                 store: store(),
                 lease: services.backend.lease().cloned(),
                 log: log(),

@@ -188,6 +188,23 @@ fn hold_or_release(
     Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
 }
 
+/// Marks the versions that must be stored although they go to no hub. A dry run and a release both decide it here.
+pub(super) fn keep_unreleased(service: &Publisher, plans: &mut [PlannedPublish]) -> Result<(), ServiceError> {
+    if !plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        return Ok(());
+    }
+
+    // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
+    let holds = hold::list(service).map_err(ServiceError::internal)?;
+    let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
+    for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+        let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
+        planned.keep_at_home |= on_hold.range(earlier).next().is_some();
+        publish::embargo::keep(service, planned);
+    }
+    Ok(())
+}
+
 fn at_once(
     service: &Publisher,
     request: &ReleaseRequest,
@@ -196,16 +213,10 @@ fn at_once(
 ) -> Result<PublishResponse, ServiceError> {
     // Store the review cases first, so that a crash loses none.
     let settled = returning::open_review_cases(service, &request.native.bytes(), &plans, order, request.publisher)?;
-    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
-        let holds = hold::list(service).map_err(ServiceError::internal)?;
-        let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
-        for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
-            let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
-            planned.keep_at_home |= request.keep_at_home || on_hold.range(earlier).next().is_some();
-            publish::embargo::keep(service, planned);
-        }
+    for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+        planned.keep_at_home |= request.keep_at_home;
     }
+    keep_unreleased(service, &mut plans)?;
     request.native.compress();
     let alone = plans.len() == 1;
     let mut objects = Vec::new();

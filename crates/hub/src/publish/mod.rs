@@ -5,6 +5,7 @@ mod again;
 pub mod approvals;
 mod attachment;
 pub(crate) mod backfill;
+pub(crate) mod behind;
 pub(crate) mod derived;
 mod destroy_by;
 mod dispatch;
@@ -20,6 +21,7 @@ mod forecast;
 mod gateways;
 pub mod history;
 pub mod hold;
+mod holders;
 pub mod imported;
 pub mod intake;
 mod limits;
@@ -42,6 +44,7 @@ pub mod report;
 pub(crate) mod republish;
 pub mod request;
 pub(crate) mod requeue;
+pub(crate) mod resend;
 mod respelled;
 pub mod response;
 pub(crate) mod returning;
@@ -227,6 +230,8 @@ pub struct PlannedPublish {
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
     pub earlier: Vec<EarlierVersionHolders>,
+    /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after `preview`.
+    pub(crate) is_kept_here: bool,
 }
 
 impl PlannedPublish {

@@ -61,8 +61,11 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
             notified: holders.notified,
         }
     });
-    let not_released =
-        planned.obstacle.clone().map(|why| NotReleasedReason { reason: why.reason, command: why.command });
+    let not_released = planned.obstacle.clone().map(|why| NotReleasedReason {
+        reason: why.reason,
+        command: why.command,
+        kept_here: planned.is_kept_here,
+    });
     PublishedObject {
         uuid: plan.object.hyphenated(),
         version: plan.version.0,

@@ -103,6 +103,14 @@ pub struct PublishedObject {
     pub feed: Option<FeedChange>,
 }
 
+impl PublishedObject {
+    /// Whether publishing the object of this dry run would release or store anything.
+    pub fn has_effect(&self) -> bool {
+        self.hubs.iter().any(|hub| !hub.released.is_empty())
+            || self.not_released.as_ref().is_some_and(|why| why.kept_here)
+    }
+}
+
 /// How an edition of a feed differs from the one that the hub serves.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FeedChange {
@@ -198,6 +206,9 @@ pub struct NotReleasedReason {
     pub reason: String,
     /// The command that would release it, or explain the policy that holds it.
     pub command: Option<String>,
+    /// In a dry run: publishing it still has an effect, because this hub keeps it in place of any earlier version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kept_here: bool,
 }
 
 /// An earlier version that other hubs are left with.
@@ -211,6 +222,21 @@ pub struct EarlierVersion {
     pub hubs: Vec<String>,
     /// Whether they are told that it is superseded, and so stop serving it.
     pub notified: bool,
+}
+
+impl EarlierVersion {
+    /// Who has it and whether they are told, as a sentence without a full stop. `later` is the version that supersedes it.
+    pub fn summary(&self, later: &PublishedObject) -> String {
+        let outcome = match (self.notified, later.release.is_some()) {
+            (true, true) => "told that it is superseded",
+            (true, false) => "told that it is superseded once this version is published",
+            (false, _) => {
+                "NOT told that it is superseded: this hub updates them once sending to them is possible; \
+                 contact them if that cannot wait"
+            }
+        };
+        format!("Version {} ({}) is at {}: {outcome}", self.version, self.tlp, self.hubs.join(", "))
+    }
 }
 
 /// What one hub gets of an object.

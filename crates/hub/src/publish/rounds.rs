@@ -14,7 +14,7 @@ use parking_lot::MutexGuard;
 
 use super::make::{ObjectLeaves, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;
-use super::supersede::{self, SupersessionPlan};
+use super::supersede::{self, SupersessionNotice, SupersessionPlan};
 use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived};
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::is_durable;
@@ -56,6 +56,37 @@ pub fn execute(service: &Publisher, plans: Vec<PlannedPublish>, order: &PublishP
     }
     rounds.wait_for_all();
     rounds.done.into_values().collect()
+}
+
+/// Logs "superseded" notices for versions that are in the log already. The caller holds the locks on their objects.
+pub(super) fn execute_notices(service: &Publisher, notices: Vec<SupersessionNotice>) -> Vec<ExecutionOutcome> {
+    let mut rounds = AppendPipeline::new(service, Lane::Normal);
+    for (place, notice) in notices.into_iter().enumerate() {
+        let mut granting = None;
+        let prepared = prepare_notice(service, &notice, &mut granting);
+        submit(&mut rounds, (place, notice.planned), prepared, granting, &PublishParameters::default());
+    }
+    rounds.wait_for_all();
+    rounds.done.into_values().collect()
+}
+
+/// Like [`prepare`], for a notice alone.
+fn prepare_notice<'a>(
+    service: &'a Publisher,
+    notice: &SupersessionNotice,
+    granting: &mut Option<MutexGuard<'a, ()>>,
+) -> Result<PrepareOutcome, PublishError> {
+    let snapshot = service.membership.snapshot();
+    check_membership(service, &snapshot, &notice.planned)?;
+
+    let maker = service.log.maker(false);
+    let announced = notice.planned.plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience);
+    *granting =
+        service.log.audiences.reserve(&snapshot, service.me, maker.time, announced.map(|view| view.hubs.as_slice()));
+
+    let mut made = ObjectLeaves::default();
+    add_notice(service, &snapshot, &maker, notice, &mut made)?;
+    Ok(PrepareOutcome::Now(made))
 }
 
 /// A single object is signed at once; objects of a feed share a signature. The capacity reserved for alerts stays free.
@@ -187,7 +218,7 @@ fn prepare<'a>(
         match add_notice(service, &snapshot, &maker, notice, &mut made) {
             Ok(()) => {}
             Err(error) if made.leaves.is_empty() => return Err(error),
-            // A failed "superseded" notice must not block the version. Publishing it again retries the notice.
+            // A failed "superseded" notice must not block the version. It is retried as a missed update.
             Err(error) => {
                 tracing::warn!(%error, "holders of an earlier version cannot be notified");
                 let missed = planned.earlier.iter_mut().filter(|holders| holders.version == notice.held);

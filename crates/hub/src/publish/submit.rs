@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{StorageProblem, StoreError};
 use data_encoding::BASE64;
 
-use super::dispatch::{PublishCaller, forecast, release, release_for};
+use super::dispatch::{PublishCaller, forecast, keep_unreleased, release, release_for};
 pub use super::dispatch::{PublishMode, ReleaseRequest};
 use super::{PublishDocument, Publisher, affected, derived, destroy_by, planning, related, republish, returning};
 use crate::error::ServiceError;
@@ -116,6 +116,7 @@ impl Publisher {
             if plan_out || plans.len() == 1 {
                 plans.iter().try_for_each(returning::check)?;
             }
+            keep_unreleased(service, &mut plans)?;
             plans.iter_mut().try_for_each(|planned| publish::preview(service, planned, &order))?;
             let mut others = forecast(service, &native, &plans, &order, confirm_withdrawals)?.into_iter();
             let mut objects = Vec::with_capacity(plans.len());

@@ -4,7 +4,7 @@
 //! version but may not receive the new one gets a "superseded" notice: an empty version with the marking of the one that it holds.
 //! A notice is an ordinary object with its own decision, so all software releases understand it and auditors can replay it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, ParsedObject};
@@ -13,12 +13,13 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::{codec, domain};
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
+use super::holders::{VersionHolders, newest_held};
 use super::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::{own_versions, release_table, release_tables};
+use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::PublishParameters;
 
 #[derive(Default)]
@@ -44,12 +45,14 @@ pub(crate) fn preview(
     planned: &mut PlannedPublish,
     order: &PublishParameters,
 ) -> Result<(), PublishError> {
-    planned.earlier = match examine(service, planned, order) {
-        Ok(succession) => succession.holders,
+    let succession = match examine(service, planned, order) {
+        Ok(succession) => succession,
         Err(error) if error.is_passing() => return Err(error),
         // Permanent errors are reported when the plan is executed.
-        Err(_) => Vec::new(),
+        Err(_) => SupersessionPlan::default(),
     };
+    planned.is_kept_here = planned.plan.releases_nothing() && succession.has_effect();
+    planned.earlier = succession.holders;
     Ok(())
 }
 
@@ -88,28 +91,63 @@ pub(super) fn examine(
         }
         wanted.extend(&recipients);
     }
-    for (held, (class, mut hubs)) in newest_held(service, &records, wanted)? {
-        if held == version {
+    for mut holders in newest_held(service, &records, wanted)? {
+        let held = holders.version;
+        if held == version || !holders.is_served {
             continue;
         }
-        // Number the "superseded" notice just below the new version, so that its recipients can still receive that version later.
-        let before = ObjectVersion(version.0 - 1);
-        let notice_version = if before > held { before } else { version };
-        let has_taken_version = notice_version == version && !hubs.is_disjoint(&recipients);
-        if has_taken_version && was_sent(service, &uuid, held, &Vec::from_iter(hubs.iter().copied()))? {
+
+        let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(&recipients);
+        if has_taken_version && was_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
             return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
         }
-        hubs.retain(|hub| !recipients.contains(hub));
-        if !hubs.is_empty() {
+
+        holders.hubs.retain(|hub| !recipients.contains(hub));
+        if !holders.hubs.is_empty() {
             let format = service.format(Some(&planned.parsed.object.media_type));
-            let notice = plan_notice(service, format, (uuid, notice_version), &class, &hubs, order.urgent)?;
-            succession.add(service, SupersessionNotice { held, planned: notice }, class.tlp, hubs)?;
+            succession.notify(service, format, (uuid, version), &holders, order)?;
         }
     }
     Ok(succession)
 }
 
+/// Numbers a notice just below the new version if there is room, so that its recipients can still receive that version later.
+pub(super) fn notice_version(held: ObjectVersion, new: ObjectVersion) -> ObjectVersion {
+    let before = ObjectVersion(new.0.saturating_sub(1));
+    if before > held { before } else { new }
+}
+
 impl SupersessionPlan {
+    /// Whether executing the plan has an effect even if the version goes to no hub.
+    fn has_effect(&self) -> bool {
+        self.keep || !self.notices.is_empty()
+    }
+
+    /// Adds the notice that tells `holders` of a later version.
+    pub(super) fn notify(
+        &mut self,
+        service: &Publisher,
+        format: &dyn Format,
+        (uuid, later): (ObjectUuid, ObjectVersion),
+        holders: &VersionHolders,
+        order: &PublishParameters,
+    ) -> Result<(), PublishError> {
+        let VersionHolders { version: held, class, hubs, .. } = holders;
+        let planned = plan_notice(service, format, (uuid, notice_version(*held, later)), class, hubs, order.urgent)?;
+        self.add(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
+    }
+
+    /// Records that `holders` get no notice.
+    pub(super) fn leave_untold(&mut self, holders: &VersionHolders) {
+        let hubs = holders.hubs.iter().copied().collect();
+        self.holders.push(EarlierVersionHolders {
+            version: holders.version,
+            tlp: holders.class.tlp,
+            hubs,
+            notified: false,
+        });
+    }
+
     fn add(
         &mut self,
         service: &Publisher,
@@ -134,30 +172,6 @@ impl SupersessionPlan {
         }
         Ok(())
     }
-}
-
-/// Groups these hubs by the newest version that each was given, with the class of its top-level unit.
-fn newest_held(
-    service: &Publisher,
-    records: &[ObjectRecord],
-    mut hubs: BTreeSet<HubId>,
-) -> Result<BTreeMap<ObjectVersion, (MarkingClass, BTreeSet<HubId>)>, PublishError> {
-    let mut held = BTreeMap::new();
-    // Holders of a withdrawn version have already stopped serving it.
-    for record in records.iter().rev().filter(|record| record.standing != ObjectStatus::Withdrawn) {
-        if hubs.is_empty() {
-            break;
-        }
-        for table in release_tables(&service.catalog, record)? {
-            let Some(class) = table.container_class().and_then(|class| table.classes.get(class as usize)) else {
-                continue;
-            };
-            for hub in table.groups_of_recipients().into_values().flatten().filter(|hub| hubs.remove(hub)) {
-                held.entry(record.object.version).or_insert_with(|| (class.clone(), BTreeSet::new())).1.insert(hub);
-            }
-        }
-    }
-    Ok(held)
 }
 
 /// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".
@@ -217,7 +231,13 @@ fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object:
     })
 }
 
-fn was_sent(service: &Publisher, uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> Result<bool, PublishError> {
+/// Whether exactly these holders of a version were sent a notice together.
+pub(super) fn was_sent(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    held: ObjectVersion,
+    hubs: &[HubId],
+) -> Result<bool, PublishError> {
     Ok(service.store.publish_state(&notice_key(uuid, held, hubs))?.is_some())
 }
 

@@ -44,6 +44,7 @@ use crate::log::status::LogState;
 use crate::log::urgency::UrgentWorkTracker;
 use crate::log::{LocalLog, erasures};
 use crate::membership::first_contact::FirstContactCheck;
+use crate::missed::MissedUpdateService;
 use crate::policy::{self, PolicyService};
 use crate::publish::{Publisher, embargo, hold};
 use crate::retention::RetentionService;
@@ -134,6 +135,8 @@ pub struct HubServices {
     pub sites: Arc<SiteDeclarationService>,
     /// History for new members.
     pub history: Arc<HistoryService>,
+    /// Updates that other hubs missed.
+    pub missed: Arc<MissedUpdateService>,
     /// Receiving.
     pub ingest: Arc<IngestService>,
     /// Replication.
@@ -247,6 +250,7 @@ impl HubServices {
         tasks.restarting("own envelopes", on(lifecycle, own_envelopes::run));
         tasks.restarting("republishing", on(lifecycle, republish::run));
         tasks.restarting("history", on(&services.history, HistoryService::run));
+        tasks.restarting("missed updates", on(&services.missed, MissedUpdateService::run));
         tasks.restarting("repair", on(lifecycle, repair::run));
         tasks.restarting("key renewal", on(lifecycle, renewal::run));
         let renew_certificate = move |service| renewal::issuing_service::run(service, desk.clone());
@@ -390,6 +394,7 @@ impl HubServices {
         let (status, replication) = watch::channel(ReplicationStatus::default());
         let services = Self {
             accounts_folder: backend.national(config),
+            missed: Arc::new(MissedUpdateService::new(publisher.clone(), lifecycle.clone())),
             history: Arc::new(HistoryService::new(publisher.clone(), lifecycle.clone())),
             backend,
             store: log.store.clone(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
+use cresset_hub::missed::{MissedUpdateService, MissedUpdates};
 use cresset_hub::startup::HubServices;
 use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions};
 use cresset_hub::subject::SubjectValueMatcher;
@@ -77,6 +78,9 @@ pub struct EmergencyStopResponse {
     pub blocked: Vec<BlockedHub>,
     /// Who stopped releases, if somebody did.
     pub stopped: Option<OperatorAttribution>,
+    /// When a block or the stop is lifted: the updates that hubs have missed until then.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed: Vec<MissedUpdates>,
 }
 
 /// A hub that this hub's operators have blocked.
@@ -111,6 +115,7 @@ pub struct OperatorActionRecord {
 pub struct OperatorActionLog {
     store: Arc<Store>,
     log: Arc<LocalLog>,
+    missed: Arc<MissedUpdateService>,
 }
 
 const ORDERS_MAX: usize = 10_000;
@@ -118,13 +123,19 @@ const ORDERS_MAX: usize = 10_000;
 impl OperatorActionLog {
     /// Creates the service for a running hub.
     pub fn new(hub: &HubServices) -> Self {
-        Self { store: hub.store.clone(), log: hub.log.clone() }
+        Self { store: hub.store.clone(), log: hub.log.clone(), missed: hub.missed.clone() }
     }
 
     /// Blocks or unblocks a hub, or stops or resumes releases.
     pub fn brake(&self, caller: Caller, order: EmergencyStopRequest) -> Result<EmergencyStopResponse, ServiceError> {
         let uid = caller.person()?;
         let at = self.log.now();
+        // Read first, because the hub starts to send them at once.
+        let mut missed = match order {
+            EmergencyStopRequest::Unblock { .. } | EmergencyStopRequest::Start { .. } => self.missed_updates(),
+            EmergencyStopRequest::Block { .. } | EmergencyStopRequest::Stop { .. } => Vec::new(),
+        };
+
         let (words, reason) = match order {
             EmergencyStopRequest::Block { hub, reason } => {
                 let hub = self.other_hub(&hub)?;
@@ -155,7 +166,17 @@ impl OperatorActionLog {
             }
         };
         self.record(OperatorActionRecord { order: words, by: OperatorAttribution { uid, reason, at: at.0 } });
-        Ok(self.stopped())
+
+        self.missed.refresh_states(&mut missed);
+        Ok(self.stopped(missed))
+    }
+
+    /// A failure is only logged, so that it cannot keep a hub blocked.
+    fn missed_updates(&self) -> Vec<MissedUpdates> {
+        let report = self.missed.report();
+        report
+            .inspect_err(|error| tracing::error!(%error, "cannot list the updates that hubs have missed"))
+            .unwrap_or_default()
     }
 
     fn change_brake<T>(&self, change: impl FnOnce(&mut OperatorRestrictions) -> T) -> Result<T, ServiceError> {
@@ -211,7 +232,7 @@ impl OperatorActionLog {
         }
     }
 
-    fn stopped(&self) -> EmergencyStopResponse {
+    fn stopped(&self, missed: Vec<MissedUpdates>) -> EmergencyStopResponse {
         let snapshot = self.log.membership.snapshot();
         let blocked = snapshot.barred.iter().filter_map(|(hub, bar)| match bar {
             HubBlockReason::Blocked(order) => {
@@ -220,7 +241,7 @@ impl OperatorActionLog {
             }
             _ => None,
         });
-        EmergencyStopResponse { blocked: blocked.collect(), stopped: snapshot.stopped.as_ref().map(word) }
+        EmergencyStopResponse { blocked: blocked.collect(), stopped: snapshot.stopped.as_ref().map(word), missed }
     }
 
     fn other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {

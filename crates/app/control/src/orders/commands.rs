@@ -8,9 +8,9 @@ use cresset_hub::text::{clean, time};
 
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
-    /// Disconnect a hub and send it nothing. Its log is still replicated through other hubs.
+    /// Disconnect a hub and send it nothing. Its new objects wait here; its withdrawals still apply.
     Block(PeerBlockArguments),
-    /// Unblock a hub.
+    /// Unblock a hub, admit its waiting objects and send it the updates that it missed.
     Unblock(PeerBlockArguments),
 }
 
@@ -78,5 +78,6 @@ fn text(answer: &EmergencyStopResponse) -> String {
         }
         None => text.push_str("Releases continue.\n"),
     }
+    text.extend(answer.missed.iter().map(|missed| format!("{}.\n", clean(&missed.to_string()))));
     text
 }

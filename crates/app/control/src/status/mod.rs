@@ -31,6 +31,7 @@ use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::{LocalLog, opening_backup};
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
+use cresset_hub::missed::{MissedUpdateService, MissedUpdates};
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
@@ -70,6 +71,7 @@ pub struct StatusService {
     pub(super) catalog: Arc<Catalog>,
     pub(super) policy: Arc<PolicyService>,
     pub history: Arc<HistoryService>,
+    pub(super) missed: Arc<MissedUpdateService>,
     pub(super) review: Arc<ReviewQueue>,
     pub(super) publisher: Arc<Publisher>,
     pub(super) ingest: Arc<IngestService>,
@@ -178,6 +180,7 @@ impl StatusService {
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
         let deferred = self.deferred();
         let queued = self.queued()?;
+        let missed = self.missed.report();
         let deadlines = self.deadlines();
         let counts = [
             (CappedCount::Objects, objects),
@@ -221,7 +224,8 @@ impl StatusService {
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
             groups_refusing_software_keys: token_only.map(|group| group.name.clone()).collect(),
             targets: self.targets.all(),
-            warnings: self.warnings(now, &deadlines, &queued),
+            warnings: self.warnings(now, &deadlines, &queued, missed.as_deref()),
+            missed: missed.unwrap_or_default(),
             queued,
             deadlines,
             disk: self.disk.disk(),
@@ -231,7 +235,13 @@ impl StatusService {
     }
 
     /// All warnings, most severe first.
-    fn warnings(&self, now: UnixSeconds, deadlines: &[Deadline], queued: &[QueuedObjects]) -> Vec<String> {
+    fn warnings(
+        &self,
+        now: UnixSeconds,
+        deadlines: &[Deadline],
+        queued: &[QueuedObjects],
+        missed: Result<&[MissedUpdates], &ServiceError>,
+    ) -> Vec<String> {
         let peers = self.peers();
         let mut findings = checks::connections(&peers.peers);
         findings.extend(queued.iter().filter_map(checks::deliveries));
@@ -239,6 +249,10 @@ impl StatusService {
         backlogs.extend(peers.clock_warning);
         backlogs.extend(findings.iter().filter_map(checks::warning));
         backlogs.extend(self.targets.all().iter().filter_map(targets::warning));
+        match missed {
+            Ok(missed) => backlogs.extend(missed.iter().map(ToString::to_string)),
+            Err(error) => backlogs.push(format!("cannot list the updates that hubs have missed: {}", error.message)),
+        }
         backlogs.extend(self.holds.hold_warning());
         backlogs.extend(self.recalls.warnings());
         backlogs.extend(self.block_lists.warnings());

@@ -6,6 +6,7 @@ use cresset_cli::deadlines::Deadline;
 use cresset_gateway::TargetStatus;
 use cresset_hub::history::HistoryProgress;
 use cresset_hub::log::status::SigningStatus;
+use cresset_hub::missed::MissedUpdates;
 use cresset_hub::publish::queued::QueuedRecipient;
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::membership::roster::PqCustody;
@@ -154,6 +155,9 @@ pub struct StatusResponse {
     /// The objects among them, by recipient. The rest are backups and contact cards.
     #[serde(default)]
     pub queued: Vec<QueuedObjects>,
+    /// The updates that hubs have missed, and that are not released to them yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed: Vec<MissedUpdates>,
     /// Open review cases.
     pub review: u64,
     /// Overdue review cases.

@@ -94,7 +94,12 @@ async fn a_hub_that_cannot_be_told_is_named_and_told_later() {
     hub.orders.brake(ALICE, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
     assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), false)]);
     assert_eq!((served(hub).await.0, releases(hub).len()), (200, 2));
-    hub.orders.brake(ALICE, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "explained".into() }).unwrap();
+    let status = hub.status.status().await.unwrap();
+    assert_eq!(status.missed[0].objects, [EVENT]);
+    assert!(status.warnings.iter().any(|warning| warning.contains("has missed updates of 1 object")));
+
+    let unblock = EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "explained".into() };
+    assert!(hub.orders.brake(ALICE, unblock).unwrap().missed[0].to_string().contains("now sends"));
     assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), true)]);
     assert_eq!(releases(hub)[2..], [(199, Tlp::Amber, 1, 1)]);
 }

@@ -1,21 +1,24 @@
 //! Publishes one edition. The command line, the HTTPS API and the connector all come through here.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
-use cresset_policy::ReleaseAudit;
+use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRecord;
 
 use super::comparison::{LastEdition, remember_file};
-use crate::catalog::ownership::release_table;
+use crate::catalog::ownership::release_tables;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
+use crate::policy::principal_of;
+use crate::publish::behind::{permitted_classes, released_classes};
 use crate::publish::report::hold_answer;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::{FeedChange, PublishResponse, PublishedObject};
 use crate::publish::submit::{PublishMode, ReleaseRequest, options};
-use crate::publish::{OwnershipClaim, Publisher, hold, intake};
+use crate::publish::{OwnershipClaim, Publisher, hold, intake, redelivery};
 
 /// The share of its values, in per cent, that an edition may drop without confirmation.
 const MAX_DROP_DEFAULT: u8 = 50;
@@ -164,7 +167,12 @@ fn find_repeat(
     let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
     let response = PublishResponse { objects: vec![object], plan: None, hold: None };
     if let Some(record) = last.filter(|record| record.object.version == version) {
-        return Ok(release_table(&service.catalog, &record)?.filter(is_same).map(|_| response));
+        let tables = release_tables(&service.catalog, &record)?;
+        let is_repeat = tables.first().is_some_and(is_same) && !would_release_more(service, &engine, &tables);
+        if is_repeat && redelivery::repeat_copy(service, &record)? {
+            return Ok(Some(response));
+        }
+        return Ok(None);
     }
     for (number, held) in hold::list(service)? {
         if hold_s != Some(0)
@@ -176,4 +184,30 @@ fn find_repeat(
         }
     }
     Ok(None)
+}
+
+/// Whether repeating the first of these releases would give a hub something that none of them gave it.
+fn would_release_more(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> bool {
+    let Some(first) = tables.first() else { return true };
+    let snapshot = service.membership.snapshot();
+
+    for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
+        let mut given = BTreeSet::new();
+        for table in tables {
+            if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == hub.id) {
+                given.extend(released_classes(table, position));
+            }
+        }
+
+        let principal = HubPrincipal {
+            named: first.named.contains(&hub.id),
+            groups: snapshot.groups_of(hub),
+            refused_by: snapshot.groups_refusing(hub),
+            ..principal_of(hub)
+        };
+        if permitted_classes(engine, first, &principal).iter().any(|class| !given.contains(class)) {
+            return true;
+        }
+    }
+    false
 }

@@ -156,17 +156,7 @@ fn consequences(object: &PublishedObject) -> String {
     }
     lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
     lines.extend(object.inputs.map(|count| format!("Derived from {}.", counted(count, "object"))));
-    for earlier in &object.earlier {
-        let outcome = match (earlier.notified, object.release.is_some()) {
-            (true, true) => "told that it is superseded",
-            (true, false) => "told that it is superseded once this version is published",
-            (false, _) => {
-                "NOT told that it is superseded: contact them, or publish this again once sending to them is possible"
-            }
-        };
-        let hubs = earlier.hubs.join(", ");
-        lines.push(format!("Version {} ({}) is at {hubs}: {outcome}.", earlier.version, earlier.tlp));
-    }
+    lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.summary(object))));
     lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
 }
 

@@ -1,0 +1,72 @@
+//! The rows that say which objects each hub is owed an update of.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::{Store, StoreError};
+
+use crate::catalog::Change;
+use crate::publish::behind::HubsBehind;
+use crate::publish::{PublishError, Publisher};
+
+/// Names of the rows: this prefix, the hub, a slash and the object's UUID.
+const ROWS: &str = "missed/";
+
+/// The hubs that are owed an update of one object.
+pub(super) struct OwedUpdate {
+    pub(super) uuid: ObjectUuid,
+    pub(super) hubs: BTreeSet<HubId>,
+}
+
+/// What is owed of each local object that these changes concern.
+pub(super) fn examine(publisher: &Publisher, changes: &[Change]) -> Result<Vec<OwedUpdate>, PublishError> {
+    let own = changes.iter().filter(|change| change.record.origin == publisher.me);
+    let objects: BTreeSet<ObjectUuid> = own.map(|change| change.record.object.uuid).collect();
+    let _prefetch = publisher.store.prefetch_records(objects.iter().copied());
+
+    let mut updates = Vec::new();
+    for uuid in objects {
+        let hubs = match HubsBehind::find(publisher, &uuid)? {
+            Some(behind) => behind.owed(publisher)?,
+            None => BTreeSet::new(),
+        };
+        updates.push(OwedUpdate { uuid, hubs });
+    }
+    Ok(updates)
+}
+
+/// Brings the rows of one hub in line with `updates`, and returns whether it is owed any of them.
+pub(super) fn apply(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<bool, StoreError> {
+    // Most hubs have no rows, which spares a bulk import one look-up for each object.
+    let has_rows = !updates.is_empty() && !page(store, hub, None, 1)?.is_empty();
+
+    let mut changes = Vec::new();
+    for update in updates {
+        if update.hubs.contains(hub) {
+            changes.push((name(hub, &update.uuid), Some(Vec::new())));
+        } else if has_rows && store.cursors.cursor(&name(hub, &update.uuid))?.is_some() {
+            changes.push((name(hub, &update.uuid), None));
+        }
+    }
+
+    if !changes.is_empty() {
+        store.cursors.change_cursors(changes)?;
+    }
+    Ok(updates.iter().any(|update| update.hubs.contains(hub)))
+}
+
+/// Up to `limit` objects of a hub's queue that follow `after`.
+pub(super) fn page(
+    store: &Store,
+    hub: &HubId,
+    after: Option<ObjectUuid>,
+    limit: usize,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let from = after.map(|uuid| uuid.hyphenated() + "~").unwrap_or_default();
+    let rows = store.cursors.cursors_from(&format!("{ROWS}{hub}/"), &from, limit)?;
+    Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
+}
+
+fn name(hub: &HubId, uuid: &ObjectUuid) -> String {
+    format!("{ROWS}{hub}/{}", uuid.hyphenated())
+}

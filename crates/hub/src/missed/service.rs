@@ -1,0 +1,224 @@
+//! Fills the queue from the change feed, and works it off for each hub that can be reached.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{HubId, ObjectUuid, PolicyDigest};
+use cresset_protocol::log::leaf::LeafKind;
+use parking_lot::Mutex;
+
+use super::queue::{self, OwedUpdate};
+use super::report::{COUNTED_MAX, MissedUpdates, MissedUpdatesState, NAMED_MAX};
+use crate::catalog::{Cursor, Follower};
+use crate::error::ServiceError;
+use crate::lifecycle::{LifecycleService, own_envelopes};
+use crate::membership::MembershipSnapshot;
+use crate::publish::{PublishError, Publisher, resend};
+
+/// Objects per step. Their leaves take a small part of the log writer's queue, so that live publishes still fit.
+const STEP_OBJECTS: usize = 128;
+/// Changes beyond the follower's position that a report examines itself.
+const UNSEEN_CHANGES_MAX: usize = 256;
+/// Lets a burst of changes gather into one page.
+const GATHER_PAUSE: Duration = Duration::from_millis(200);
+/// The pause after a failure. While updates are withheld, it is also how soon a new national policy is noticed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Sends hubs the updates that they missed, and reports what is left. Its methods block.
+pub struct MissedUpdateService {
+    publisher: Arc<Publisher>,
+    lifecycle: Arc<LifecycleService>,
+    follower: Follower,
+    /// Held during a step.
+    turn: Mutex<()>,
+    passes: Mutex<BTreeMap<HubId, Pass>>,
+}
+
+/// One pass over a hub's queue. What it leaves behind is tried again when the queue, the membership or the policy changes.
+#[derive(Clone)]
+struct Pass {
+    membership: Arc<MembershipSnapshot>,
+    bundles: Vec<PolicyDigest>,
+    /// The last object that was tried.
+    after: Option<ObjectUuid>,
+    /// Whether rows were added meanwhile, possibly before `after`.
+    has_new_rows: bool,
+    has_withheld: bool,
+    is_finished: bool,
+}
+
+impl MissedUpdateService {
+    pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
+        let follower = Follower::new(publisher.catalog.clone(), "missed-updates");
+        Self { publisher, lifecycle, follower, turn: Mutex::default(), passes: Mutex::default() }
+    }
+
+    /// What each hub is owed.
+    pub fn report(&self) -> Result<Vec<MissedUpdates>, ServiceError> {
+        let publisher = &self.publisher;
+        let position = self.follower.position()?.unwrap_or(Cursor::START);
+        let unseen = publisher.catalog.feed(position, UNSEEN_CHANGES_MAX).next_page()?;
+        let unseen = queue::examine(publisher, &unseen.items)?;
+
+        let snapshot = publisher.membership.snapshot();
+        let mut report = Vec::new();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
+            let mut objects = queue::page(&publisher.store, &hub.id, None, COUNTED_MAX)?;
+            for update in &unseen {
+                if update.hubs.contains(&hub.id) {
+                    objects.insert(update.uuid);
+                } else {
+                    objects.remove(&update.uuid);
+                }
+            }
+            if objects.is_empty() {
+                continue;
+            }
+
+            report.push(MissedUpdates {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                count: objects.len().min(COUNTED_MAX),
+                objects: objects.iter().take(NAMED_MAX).map(ObjectUuid::hyphenated).collect(),
+                state: self.state(&hub.id),
+            });
+        }
+        Ok(report)
+    }
+
+    /// Updates the states in a report that was made before a block or the emergency stop was lifted.
+    pub fn refresh_states(&self, report: &mut [MissedUpdates]) {
+        let snapshot = self.publisher.membership.snapshot();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
+            if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain) {
+                missed.state = self.state(&hub.id);
+            }
+        }
+    }
+
+    fn state(&self, hub: &HubId) -> MissedUpdatesState {
+        let pass = self.current_pass(hub);
+        if !pass.membership.may_receive(hub) || self.publisher.check_ready().is_err() {
+            return MissedUpdatesState::Waiting;
+        }
+        if pass.is_finished && pass.has_withheld { MissedUpdatesState::Withheld } else { MissedUpdatesState::Sending }
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut membership = self.publisher.membership.changes();
+        let mut catalog = self.publisher.catalog.subscribe();
+        let mut last_error = String::new();
+        loop {
+            self.publisher.log.urgency.stand_aside().await;
+            match cresset_tasks::block_in_place(|| self.advance()) {
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => {
+                    let has_withheld = self.passes.lock().values().any(|pass| pass.has_withheld);
+                    tokio::select! {
+                        _ = membership.changed() => {}
+                        _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
+                        () = tokio::time::sleep(RETRY_PAUSE), if has_withheld => {}
+                    }
+                }
+                Err(error) => {
+                    if error.message != last_error {
+                        tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
+                        last_error.clone_from(&error.message);
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Does one step of the background work, and returns whether more is due. After an error the step must be repeated.
+    pub fn advance(&self) -> Result<bool, ServiceError> {
+        let _turn = self.turn.lock();
+        let publisher = &self.publisher;
+        // After a restore, the log may have later versions and releases than the catalog.
+        if !publisher.log.writer.status().gate_open || own_envelopes::found(&self.lifecycle)?.is_none() {
+            return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
+        }
+
+        let mut has_more = self.follower.advance(|changes| self.enqueue(&queue::examine(publisher, changes)?))?;
+        if publisher.log.may_log_release().is_err() {
+            return Ok(has_more);
+        }
+
+        for hub in publisher.membership.snapshot().roster.hubs() {
+            let mut pass = self.current_pass(&hub.id);
+            if !pass.is_finished && pass.membership.may_receive(&hub.id) {
+                self.send_page(&hub.id, &mut pass)?;
+                has_more |= !pass.is_finished || pass.has_new_rows;
+            }
+            self.passes.lock().insert(hub.id, pass);
+        }
+        Ok(has_more)
+    }
+
+    fn enqueue(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
+        for hub in self.publisher.membership.snapshot().roster.hubs() {
+            if queue::apply(&self.publisher.store, &hub.id, updates)?
+                && let Some(pass) = self.passes.lock().get_mut(&hub.id)
+            {
+                pass.has_new_rows = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// A hub's last pass, or a new one if that is out of date.
+    fn current_pass(&self, hub: &HubId) -> Pass {
+        let membership = self.publisher.membership.snapshot();
+        let bundles = self.publisher.policy.current().bundles().to_vec();
+        if let Some(pass) = self.passes.lock().get(hub)
+            && Arc::ptr_eq(&pass.membership, &membership)
+            && pass.bundles == bundles
+            && !(pass.is_finished && pass.has_new_rows)
+        {
+            return pass.clone();
+        }
+        Pass { membership, bundles, after: None, has_new_rows: false, has_withheld: false, is_finished: false }
+    }
+
+    fn send_page(&self, hub: &HubId, pass: &mut Pass) -> Result<(), ServiceError> {
+        let publisher = &self.publisher;
+        let objects = queue::page(&publisher.store, hub, pass.after, STEP_OBJECTS)?;
+        if objects.is_empty() {
+            pass.is_finished = true;
+            return Ok(());
+        }
+
+        self.check_ready(pass)?;
+        resend::send_versions(publisher, &objects)?;
+        self.check_ready(pass)?;
+        let mut untold = resend::send_notices(publisher, &objects)?;
+
+        pass.after = objects.last().copied();
+        pass.has_withheld |= untold.values().any(|hubs| hubs.contains(hub));
+        let left = objects.into_iter().map(|uuid| OwedUpdate { uuid, hubs: untold.remove(&uuid).unwrap_or_default() });
+        queue::apply(&publisher.store, hub, &Vec::from_iter(left))?;
+        Ok(())
+    }
+
+    /// Fails unless this hub may release, and its catalog shows every version and withdrawal in its log.
+    fn check_ready(&self, pass: &Pass) -> Result<(), ServiceError> {
+        let publisher = &self.publisher;
+        publisher.under_way.wait_for_current();
+        publisher.check_may_publish()?;
+        publisher.check_ready().map_err(ServiceError::not_yet)?;
+        if !publisher.store.queued_entries(LeafKind::Private)?.is_empty() {
+            return Err(ServiceError::not_yet("the log does not accept entries at the moment"));
+        }
+
+        let sync = &self.lifecycle.sync;
+        while sync.withdrawals.follow(&sync.ingest.intake)? {}
+
+        // A hub that has just returned must be offered the version before it gets a notice.
+        if !Arc::ptr_eq(&pass.membership, &publisher.membership.snapshot()) {
+            return Err(PublishError::RosterChanged.into());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,187 @@
+//! AT and EE block each other, and the tests carry logs and envelopes across as a third hub would.
+
+use cresset_interop::Formats;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::sync::envelope_queue::EnvelopeQueue;
+use cresset_tasks::block_in_place;
+
+use super::MissedUpdatesState::{self, Waiting, Withheld};
+use crate::ingest;
+use crate::log::two_person::OperatorApproval;
+use crate::policy::national::{self, NationalPolicyProposal};
+use crate::publish::request::PublishQuery;
+use crate::publish::response::PublishedObject;
+use crate::startup::HubServices;
+use crate::startup::fixture::TestHub;
+use crate::state::orders::{OperatorDecision, OperatorRestrictions};
+use crate::withdrawal::Class;
+use crate::withdrawal::tests::{event, id, replicate, withdraw};
+
+async fn hubs() -> (TestHub, HubServices) {
+    let at = TestHub::start(|_| ()).await;
+    let ee = at.start_peer("EE", Formats::default()).await;
+    (at, ee)
+}
+
+fn order<T>(hub: &HubServices, change: impl FnOnce(&mut OperatorRestrictions, OperatorDecision) -> T) {
+    let decision = OperatorDecision { uid: 0, at: hub.log.now(), reason: "a test".into() };
+    hub.log.membership.order(hub.log.now(), |restrictions| change(restrictions, decision)).unwrap();
+}
+
+fn block(hub: &HubServices, other: HubId) {
+    order(hub, |restrictions, decision| restrictions.block(other, decision));
+}
+
+fn unblock(hub: &HubServices, other: HubId) {
+    order(hub, |restrictions, _| restrictions.unblock(&other));
+}
+
+fn adopt(hub: &HubServices, rule: &str) {
+    let policies = format!("@id(\"law\") @words(\"the law\") {rule}");
+    let proposal = NationalPolicyProposal { name: "law".into(), version: None, policies };
+    let by = OperatorApproval { uid: 0, at: hub.log.now(), reason: "a test".into(), about: String::new() };
+    block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
+}
+
+async fn publish(hub: &HubServices, number: u8, version: u64, label: &str, to: Option<&str>) {
+    let query = PublishQuery { to: to.map(str::to_owned), ..PublishQuery::default() };
+    hub.publisher.publish(Some(1_001), event(number, version, label, label), query).await.unwrap();
+}
+
+async fn edition(hub: &TestHub, first: usize) -> PublishedObject {
+    hub.pass(2);
+    let list: String = (first..first + 10).map(|number| format!("host-{number}.example\n")).collect();
+    let query = PublishQuery { feed: Some("c2".into()), label: Some("green".into()), ..PublishQuery::default() };
+    hub.services.publisher.publish_file(Some(1_001), list.into_bytes(), query).await.unwrap().objects.remove(0)
+}
+
+/// Does the background work, and returns what is still owed.
+fn settle(hub: &HubServices) -> Vec<(String, usize, MissedUpdatesState)> {
+    while block_in_place(|| hub.missed.advance()).unwrap() {}
+    hub.missed.report().unwrap().into_iter().map(|missed| (missed.country, missed.count, missed.state)).collect()
+}
+
+/// The version that `to` serves once it has everything from `from`.
+fn served(from: &HubServices, to: &HubServices, uuid: ObjectUuid) -> Option<u64> {
+    (0..2).for_each(|_| replicate(from, to));
+    to.catalog.current(&uuid).unwrap().live().map(|record| record.object.version.0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unblocked_holder_gets_the_version_that_was_meant_for_it_or_else_a_notice() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    publish(at, 1, 100, "tlp:green", None).await;
+    publish(at, 2, 100, "tlp:amber", Some("EE,LU")).await;
+    publish(at, 3, 100, "tlp:green", None).await;
+
+    block(at, ee.log.me);
+    publish(at, 1, 101, "tlp:green", None).await;
+    publish(at, 2, 200, "tlp:amber", Some("LU")).await;
+    publish(at, 3, 200, "tlp:green", None).await;
+    publish(at, 4, 200, "tlp:green", None).await;
+    assert_eq!(settle(at), [("EE".into(), 3, Waiting)]);
+    withdraw(at, 3, Class::Error);
+    assert_eq!(settle(at), [("EE".into(), 2, Waiting)]);
+
+    unblock(at, ee.log.me);
+    assert_eq!(settle(at), []);
+    assert_eq!([1, 2, 3, 4].map(|number| served(at, &ee, id(number))), [Some(101), Some(199), None, None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notice_outlasts_the_emergency_stop_a_restart_and_a_rule_against_it() {
+    let (hub, ee) = hubs().await;
+    publish(&hub.services, 1, 100, "tlp:amber", Some("EE")).await;
+    order(&hub.services, |restrictions, decision| restrictions.releases = Some(decision));
+    publish(&hub.services, 1, 200, "tlp:amber", None).await;
+
+    let hub = hub.restart().await;
+    let at = &hub.services;
+    assert_eq!(settle(at), [("EE".into(), 1, Waiting)]);
+
+    let not_to_ee = r#"forbid (principal, action == Action::"release", resource) when { principal.country == "EE" };"#;
+    adopt(at, not_to_ee);
+    order(at, |restrictions, _| restrictions.releases = None);
+    assert_eq!(settle(at), [("EE".into(), 1, Withheld)]);
+
+    adopt(at, &not_to_ee.replace("EE", "LU"));
+    assert_eq!(settle(at), []);
+    assert_eq!(served(at, &ee, id(1)), Some(199));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn catching_up_gives_no_other_hub_what_was_withheld_from_it() {
+    let (hub, ee) = hubs().await;
+    let lu = hub.start_peer("LU", Formats::default()).await;
+    let at = &hub.services;
+    let not_to_lu = r#"forbid (principal, action == Action::"release", resource) when { principal.country == "LU" };"#;
+    adopt(at, not_to_lu);
+    publish(at, 1, 100, "tlp:green", None).await;
+    block(at, ee.log.me);
+    publish(at, 1, 200, "tlp:green", None).await;
+
+    adopt(at, &not_to_lu.replace("LU", "PT"));
+    unblock(at, ee.log.me);
+    assert_eq!(settle(at), []);
+    assert_eq!([served(at, &ee, id(1)), served(at, &lu, id(1))], [Some(199), None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_holder_of_a_pruned_edition_gets_the_current_one() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    let feed = ObjectUuid::parse_hyphenated(&edition(&hub, 0).await.uuid).unwrap();
+    assert!(served(at, &ee, feed).is_some());
+
+    block(at, ee.log.me);
+    for first in 1..7 {
+        edition(&hub, first).await;
+    }
+    block_in_place(|| at.withdrawals.prune_editions(&feed, |_| Vec::new())).unwrap();
+    assert!(at.catalog.last_pruned(&feed).unwrap().is_some());
+    let last = edition(&hub, 7).await;
+    assert!(!last.earlier[0].notified);
+
+    unblock(at, ee.log.me);
+    assert_eq!(settle(at), []);
+    assert_eq!(served(at, &ee, feed), Some(last.version));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edition_is_unchanged_only_if_no_hub_lacks_it() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    block(at, ee.log.me);
+    let first = edition(&hub, 0).await;
+    assert!(edition(&hub, 0).await.feed.unwrap().unchanged);
+
+    unblock(at, ee.log.me);
+    assert!(!edition(&hub, 0).await.feed.unwrap().unchanged);
+    assert_eq!(served(at, &ee, ObjectUuid::parse_hyphenated(&first.uuid).unwrap()), Some(first.version));
+    assert!(edition(&hub, 0).await.feed.unwrap().unchanged);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_of_a_blocked_origin_wait_while_its_withdrawals_apply() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    publish(&ee, 1, 100, "tlp:green", None).await;
+    publish(&ee, 2, 100, "tlp:green", None).await;
+    assert_eq!(served(&ee, at, id(2)), Some(100));
+
+    block(at, ee.log.me);
+    for number in [1, 3, 4] {
+        publish(&ee, number, 200, "tlp:green", None).await;
+    }
+    replicate(&ee, at);
+    withdraw(&ee, 2, Class::Error);
+    withdraw(&ee, 4, Class::Error);
+    assert_eq!([1, 2, 3, 4].map(|number| served(&ee, at, id(number))), [Some(100), None, None, None]);
+
+    // The inbox alone must admit them, and the clock stands still.
+    unblock(at, ee.log.me);
+    block_in_place(|| ingest::work_off(&at.ingest, &mut EnvelopeQueue::default(), drop)).unwrap();
+    let version = |number| at.catalog.current(&id(number)).unwrap().live().map(|record| record.object.version.0);
+    assert_eq!([1, 2, 3, 4].map(version), [Some(200), None, Some(200), None]);
+}

@@ -1,0 +1,142 @@
+//! Finds out from the release records which version of a local object each hub was last given.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use minicbor::{Decode, Encode};
+
+use super::Publisher;
+use super::derived::container_class;
+use crate::catalog::Catalog;
+use crate::catalog::lineage::{self, LineageSource};
+use crate::catalog::ownership::{Recipients, recipients};
+
+/// Key prefix for the [`PrunedEditions`] of each feed.
+const PRUNED: &str = "retention/holders/";
+
+/// The hubs that were given one version, and no later one.
+pub(super) struct VersionHolders {
+    pub(super) version: ObjectVersion,
+    /// The class of its top-level unit.
+    pub(super) class: MarkingClass,
+    pub(super) hubs: BTreeSet<HubId>,
+    /// False if it was withdrawn or has expired, so that they have stopped serving it.
+    pub(super) is_served: bool,
+}
+
+/// Groups these hubs by the newest version that each was given. `records` and the result are oldest first.
+pub(super) fn newest_held(
+    service: &Publisher,
+    records: &[ObjectRecord],
+    mut hubs: BTreeSet<HubId>,
+) -> Result<Vec<VersionHolders>, StoreError> {
+    let Some(newest) = records.last() else { return Ok(Vec::new()) };
+    if hubs.is_empty() {
+        return Ok(Vec::new());
+    }
+    let pruned = PrunedEditions::load(&service.catalog, &newest.object.uuid, records)?;
+
+    let mut held = BTreeMap::new();
+    for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
+        for release in releases_of(&service.catalog, record)? {
+            let found: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
+            if found.is_empty() {
+                continue;
+            }
+
+            let version = record.object.version;
+            let is_served = is_served_by_holders(service, record, &release.class)?;
+            let holders = VersionHolders { version, class: release.class, hubs: BTreeSet::new(), is_served };
+            held.entry(version).or_insert(holders).hubs.extend(found);
+        }
+        if hubs.is_empty() {
+            break;
+        }
+    }
+    Ok(held.into_values().collect())
+}
+
+/// The recipients of one release, and the class of its top-level unit.
+struct Release {
+    class: MarkingClass,
+    hubs: Vec<HubId>,
+}
+
+/// The releases of a local copy. If their records are lost, its known views stand in for them.
+fn releases_of(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<Release>, StoreError> {
+    let mut releases = Vec::new();
+    match recipients(catalog, record)? {
+        Recipients::Recorded(tables) => {
+            for table in tables {
+                let class = table.container_class().and_then(|class| table.classes.get(class as usize)).cloned();
+                let hubs = table.groups_of_recipients().into_values().flatten().collect();
+                releases.extend(class.map(|class| Release { class, hubs }));
+            }
+        }
+        Recipients::Unknown(known) => {
+            releases
+                .extend(container_class(catalog, record)?.map(|class| Release { class, hubs: Vec::from_iter(known) }));
+        }
+    }
+    Ok(releases)
+}
+
+/// A local copy that was pruned, hidden or lost has the status of a withdrawn one, although nothing has changed for its holders.
+fn is_served_by_holders(service: &Publisher, record: &ObjectRecord, class: &MarkingClass) -> Result<bool, StoreError> {
+    if class.destroy_by.is_some_and(|time| time <= service.log.now()) {
+        return Ok(false);
+    }
+    if record.standing != ObjectStatus::Withdrawn {
+        return Ok(true);
+    }
+    Ok(lineage::withdrawal_of(&service.store, &LineageSource::of(record))?.is_none())
+}
+
+/// A cache of the recipients of a feed's pruned editions, so that an edition does not read the records of thousands before it.
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+struct PrunedEditions {
+    /// The last edition that it covers.
+    #[n(0)]
+    last: Option<ObjectVersion>,
+    /// The newest of these editions that each hub was given.
+    #[n(1)]
+    newest: BTreeMap<HubId, ObjectVersion>,
+}
+
+impl PrunedEditions {
+    fn load(catalog: &Catalog, feed: &ObjectUuid, records: &[ObjectRecord]) -> Result<Self, StoreError> {
+        let Some(last) = catalog.last_pruned(feed)? else { return Ok(Self::default()) };
+        let key = format!("{PRUNED}{}", feed.hyphenated());
+        let row = catalog.store.cursors.cursor(&key)?;
+        let mut cache: Self = row.and_then(|row| minicbor::decode(&row).ok()).unwrap_or_default();
+        if cache.last >= Some(last) {
+            return Ok(cache);
+        }
+
+        for record in records {
+            let version = record.object.version;
+            if Some(version) <= cache.last || version > last {
+                continue;
+            }
+            for release in releases_of(catalog, record)? {
+                cache.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
+            }
+        }
+        cache.last = Some(last);
+
+        if !catalog.store.is_read_only() {
+            catalog.store.cursors.set_cursor(&key, &codec::encode(&cache))?;
+        }
+        Ok(cache)
+    }
+
+    /// Whether this can be the newest version that some hub was given.
+    fn may_be_held(&self, version: ObjectVersion) -> bool {
+        Some(version) > self.last || self.newest.values().any(|newest| *newest == version)
+    }
+}

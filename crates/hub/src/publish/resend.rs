@@ -1,0 +1,189 @@
+//! Sends hubs that are [behind](super::behind) the newest version, or else a "superseded" notice.
+//!
+//! Both are ordinary releases, so hubs and auditors of all software releases understand them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_interop::ParsedObject;
+use cresset_policy::Overrides;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStatus;
+
+use super::behind::{HubsBehind, released_classes};
+use super::rounds::execute_notices;
+use super::stored::stored_object;
+use super::supersede::{SupersessionPlan, notice_version};
+use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked, returning};
+use crate::catalog::ownership::own_versions;
+use crate::log::is_kept;
+use crate::order::PublishParameters;
+
+/// Memory for versions that are released together. The one that exceeds it ends the batch.
+const BATCH_BYTES: u64 = 4 << 20;
+
+/// Releases the newest version of each object again, if that reaches a holder that was left out. Fails only for passing causes.
+pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for uuid in objects {
+        match plan_version(service, uuid) {
+            Ok(Some(planned)) => {
+                bytes += planned.parsed.object.units.octets();
+                batch.push(planned);
+            }
+            Ok(None) => {}
+            Err(error) => skip_if_permanent(uuid, error)?,
+        }
+
+        if bytes >= BATCH_BYTES {
+            release(service, std::mem::take(&mut batch))?;
+            bytes = 0;
+        }
+    }
+    release(service, batch)
+}
+
+fn release(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), PublishError> {
+    returning::screen(service, &mut plans, None)?;
+    refused(execute(service, plans, &PublishParameters::default())).map(drop)
+}
+
+/// `None` if no reachable hub is owed the version, or if releasing it needs a person.
+fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<PlannedPublish>, PublishError> {
+    let Some(behind) = HubsBehind::find(service, uuid)? else { return Ok(None) };
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.for_release(&snapshot)?;
+    let left_out = behind.left_out(&engine);
+    if !left_out.iter().any(|hub| snapshot.may_receive(hub)) {
+        return Ok(None);
+    }
+
+    let Some(table) = behind.tables.iter().rfind(|table| !table.is_history()) else { return Ok(None) };
+    let copy = behind.newest.object;
+    let Some(view) = service.catalog.open_if_readable(&copy)? else { return Ok(None) };
+    let Some(mut object) = stored_object(service, &view, table) else { return Ok(None) };
+    // If the default label of its source has changed, the object no longer matches its root, and is refused.
+    engine.label(&mut object);
+
+    let record = service.store.logs.audit_part(&copy.log, copy.index)?;
+    let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
+    let mut order = PublishParameters { urgent: false, ..PublishParameters::of(table, overrides) };
+    for other in &behind.tables {
+        order.addressing.to.extend(&other.named);
+        order.addressing.groups.extend(&other.situation.addressed_groups);
+        order.addressing.only &= other.situation.only;
+    }
+    order.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
+
+    let parsed = ParsedObject { object, warnings: Vec::new() };
+    let Some(mut planned) = plan_as_marked(service, parsed, &order)?.pop() else { return Ok(None) };
+    planned.seed = view.seed().cloned();
+
+    // A release decides on every hub. It must not give more than was meant to one that has joined since, or lift an embargo.
+    let audit = &planned.plan.audit;
+    let mut recipients = audit.recipients.iter().enumerate();
+    let is_as_meant =
+        recipients.all(|(at, to)| released_classes(audit, at).is_subset(&behind.meant_for(&engine, &to.hub)));
+    let is_useful = planned.plan.views.iter().flat_map(|view| &view.hubs).any(|hub| left_out.contains(hub));
+    if !is_as_meant || !is_useful || audit.needs_second_person() {
+        return Ok(None);
+    }
+    Ok(Some(planned))
+}
+
+/// Tells the hubs that are still behind that their version is superseded. Returns those that go on serving it, by object.
+pub(crate) fn send_notices(
+    service: &Publisher,
+    objects: &BTreeSet<ObjectUuid>,
+) -> Result<BTreeMap<ObjectUuid, BTreeSet<HubId>>, PublishError> {
+    // A concurrent publish could otherwise give a hub a notice and a view under one version.
+    let _locked = service.under_way.enter(objects.clone());
+
+    let mut notices = Vec::new();
+    let mut holders = Vec::new();
+    for uuid in objects {
+        let Some(behind) = HubsBehind::find(service, uuid)? else { continue };
+        let plan = plan_notices(service, &behind)?;
+        notices.extend(plan.notices);
+        holders.extend(plan.holders.into_iter().map(|holders| (*uuid, holders)));
+    }
+    let refused = refused(execute_notices(service, notices))?;
+
+    let mut untold = BTreeMap::<ObjectUuid, BTreeSet<HubId>>::new();
+    for (uuid, holders) in holders {
+        if holders.notified && !refused.contains(&uuid) {
+            continue;
+        }
+        let retracted = retracted_from(service, &uuid, holders.version)?;
+        untold.entry(uuid).or_default().extend(holders.hubs.iter().filter(|hub| !retracted.contains(hub)));
+    }
+    Ok(untold)
+}
+
+fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
+    let newest = behind.newest.object;
+    let format = service.format(Some(&behind.newest.format));
+
+    let mut plan = SupersessionPlan::default();
+    for holders in behind.holders.iter().filter(|holders| holders.is_served) {
+        // Without the record of its release, these hubs may have the version whose number the notice would take.
+        if behind.tables.is_empty() && notice_version(holders.version, newest.version) == newest.version {
+            plan.leave_untold(holders);
+            continue;
+        }
+        if let Err(error) =
+            plan.notify(service, format, (newest.uuid, newest.version), holders, &PublishParameters::default())
+        {
+            skip_if_permanent(&newest.uuid, error)?;
+            plan.leave_untold(holders);
+        }
+    }
+    Ok(plan)
+}
+
+/// The hubs from which a version was withdrawn while this hub kept its copy. Such a withdrawal erases the view's envelope.
+fn retracted_from(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    let mut copies = own_versions(&service.catalog, uuid)?;
+    copies.retain(|copy| copy.object.version == version && copy.standing == ObjectStatus::Own);
+
+    let mut hubs = BTreeSet::new();
+    for view in service.catalog.views_of_all(&copies)? {
+        if let Some(digest) = view.envelope
+            && service.store.envelopes.is_erased(&digest)?
+        {
+            hubs.extend(view.hubs);
+        }
+    }
+    Ok(hubs)
+}
+
+/// The objects that were refused for good. Fails if any is worth another attempt.
+fn refused(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, PublishError> {
+    let mut refused = BTreeSet::new();
+    for outcome in outcomes {
+        match outcome {
+            ExecutionOutcome::Published(published) if !is_kept(&published.answer) => {
+                return Err(PublishError::WriterStuck);
+            }
+            ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
+            ExecutionOutcome::Refused(planned, error) => {
+                skip_if_permanent(&planned.plan.object, error)?;
+                refused.insert(planned.plan.object);
+            }
+        }
+    }
+    Ok(refused)
+}
+
+fn skip_if_permanent(uuid: &ObjectUuid, error: PublishError) -> Result<(), PublishError> {
+    if error.is_passing() {
+        return Err(error);
+    }
+    tracing::warn!(object = %uuid.hyphenated(), %error, "cannot send a hub an update that it missed");
+    Ok(())
+}
