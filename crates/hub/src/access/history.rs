@@ -11,13 +11,14 @@ use super::decision::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
 use crate::catalog::ownership::accepted_versions;
+use crate::catalog::superseded;
 
 /// Why a principal no longer sees an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unavailability {
     /// Its owner withdrew it, or a reviewer here dropped it.
     Permanently,
-    /// Policy hides it, and may show it again.
+    /// Policy hides it or its next version is not served, and it may be shown again.
     Temporarily,
 }
 
@@ -56,6 +57,11 @@ impl Reader<'_> {
         Ok(records.into_iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect())
     }
 
+    /// Whether a version counts as withdrawn only because it is superseded. A destroyed version costs no read.
+    pub fn is_superseded(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
+        handle.record.as_ref().map_or(Ok(false), |record| superseded::is_hidden(&self.access.log.store, record))
+    }
+
     /// The newest edition of a feed that this hub has destroyed as outdated. The handles of such editions say that they are withdrawn.
     pub fn last_pruned(&self, id: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
         self.access.catalog.last_pruned(id)
@@ -88,6 +94,9 @@ impl Reader<'_> {
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
             return Ok(is_dropped.then_some(Unavailability::Permanently));
         };
+        if self.is_superseded(&newest)? {
+            return Ok(Some(Unavailability::Temporarily));
+        }
         if newest.is_withdrawn {
             return Ok(Some(Unavailability::Permanently));
         }

@@ -25,6 +25,7 @@ pub(crate) mod recovered;
 mod reported;
 pub mod stored_view;
 mod summary;
+pub(crate) mod superseded;
 mod terms;
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ use cresset_provenance::{ProcessedLeaf, StoreError};
 use super::open::{ErasedValues, OpenedView};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
-use crate::catalog::ownership;
+use crate::catalog::{ownership, superseded};
 use crate::policy::principal_of;
 use crate::publish::redaction::has_value;
 use crate::review::not_taken::NotAcceptedReason;
@@ -90,7 +90,7 @@ impl IngestBatch<'_> {
         };
         let stored = self.ingest.store.objects.object(&object.record.object)?;
         let is_outdated =
-            stored.as_ref().map_or(Ok(false), |record| withdrawal::is_outdated(&self.ingest.store, record))?;
+            stored.as_ref().map_or(Ok(false), |record| superseded::is_hidden(&self.ingest.store, record))?;
         let before = stored.map(|record| record.standing);
         // The object may arrive again after a repair; a person's earlier decision still applies.
         let decision = match (decision, before) {

@@ -15,6 +15,7 @@ pub mod records;
 pub mod relay;
 mod signing_status;
 pub mod status;
+pub(crate) mod supersession;
 pub mod two_person;
 pub mod urgency;
 

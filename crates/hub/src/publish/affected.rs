@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
 
 use super::derived::{RaisedParts, container_class, dependents, lacking};
 use super::response::{AffectedObject, RepublishEffect};
@@ -21,9 +20,9 @@ pub(super) fn describe(
     effect: RepublishEffect,
 ) -> Result<AffectedObject, StoreError> {
     let object = &planned.parsed.object;
-    let mut earlier = own_versions(&service.catalog, &object.uuid)?;
-    let is_new = earlier.last().is_some_and(|newest| newest.object.version < object.version);
-    earlier.retain(|record| is_new && record.standing == ObjectStatus::Own);
+    let stored = own_versions(&service.catalog, &object.uuid)?;
+    let is_new = stored.last().is_some_and(|newest| newest.object.version < object.version);
+    let earlier = if is_new { narrowing::versions_before(&service.catalog, &object.uuid, object.version)? } else { Vec::new() };
     let hubs = narrowing::hubs(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
     let derived = if is_new { withdrawn_with(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
     Ok(AffectedObject {

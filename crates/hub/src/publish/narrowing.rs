@@ -3,17 +3,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cresset_policy::ReleaseAudit;
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_policy::{MarkingClass, ReleaseAudit};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{release_tables, was_kept_at_home};
+use crate::catalog::ownership::{Recipients, own_versions, recipients};
 use crate::catalog::views::in_planned_order;
-use crate::catalog::{Catalog, history};
+use crate::catalog::{Catalog, superseded};
+
+/// The local copies before `version` that other hubs may still hold, oldest first.
+pub(crate) fn versions_before(
+    catalog: &Catalog,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut earlier = Vec::new();
+    for record in own_versions(catalog, uuid)?.into_iter().filter(|record| record.object.version < version) {
+        if record.standing == ObjectStatus::Own || superseded::is_hidden(&catalog.store, &record)? {
+            earlier.push(record);
+        }
+    }
+    Ok(earlier)
+}
 
 /// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `units` loads
 /// the new version's units in plan order.
@@ -27,13 +42,18 @@ pub(crate) fn hubs(
     let mut hubs = BTreeSet::new();
     let mut unrecorded = BTreeSet::new();
     for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
-        if history::is_recovered_view(&catalog.store, old)? {
-            unrecorded.extend(catalog.views_of(old)?.into_iter().flat_map(|view| view.hubs));
-        }
-        for before in release_tables(catalog, old)? {
-            hubs.extend(of_release(catalog, old, &before, now, &units)?);
+        match recipients(catalog, old)? {
+            Recipients::Recorded(tables) => {
+                for before in tables {
+                    hubs.extend(of_release(catalog, old, &before, now, &units)?);
+                }
+            }
+            Recipients::Unknown(known) if !restricts(catalog, old, &units)? => unrecorded.extend(known),
+            Recipients::Unknown(known) if known.is_empty() => hubs.extend(now.recipients.iter().map(|it| it.hub)),
+            Recipients::Unknown(known) => hubs.extend(known),
         }
     }
+
     // Which units these hubs got is unknown, so they count if any other hub does, or if they get nothing now.
     unrecorded.retain(|hub| !hubs.is_empty() || !classes_by_hub(now).contains_key(hub));
     hubs.append(&mut unrecorded);
@@ -54,39 +74,85 @@ fn of_release(
     if !given.keys().any(|hub| classes.clone().any(|class| is_withheld(hub, &class))) {
         return Ok(BTreeSet::new());
     }
-    // One version at a time, since either may be large.
-    let mut old_classes = BTreeSet::new();
-    if let Some(view) = catalog.open_if_readable(&old.object)? {
-        for (unit, class) in in_planned_order(view.units()).iter().zip(before.unit_classes()) {
-            old_classes.insert((identity(&unit), class));
-        }
-    }
-    let mut changed = BTreeSet::new();
-    if let Some(units) = units()? {
-        for (unit, class) in units.iter().zip(now.unit_classes()) {
-            let identity = identity(&unit);
-            let was: Vec<u32> = old_classes.range((identity, 0)..=(identity, u32::MAX)).map(|was| was.1).collect();
-            // Equal units may have different markings in both versions.
-            if was.iter().all(|was| before.classes.get(*was as usize) != now.classes.get(class as usize)) {
-                changed.extend(was.into_iter().map(|was| (was, class)));
-            }
-        }
-    }
+
+    let changed = changed_classes(catalog, old, before, now, units)?.unwrap_or_else(|| possible_changes(before, now));
     let is_too_wide = |(hub, classes): &(HubId, BTreeSet<u32>)| {
         changed.iter().any(|(was, class)| classes.contains(was) && is_withheld(hub, class))
     };
     Ok(given.into_iter().filter(is_too_wide).map(|(hub, _)| hub).collect())
 }
 
-/// Whether `new` further restricts a unit of the never-released `old`, and cannot be recovered from any peer after a restore.
-pub(crate) fn restricts_unshared(
+/// The old and new class of each unit whose marking has changed. `None` if a restore has left only a part of either version.
+fn changed_classes(
     catalog: &Catalog,
     old: &ObjectRecord,
-    new: &ObjectRecord,
-) -> Result<bool, StoreError> {
-    if !was_kept_at_home(catalog, old)? || catalog.views_of(new)?.iter().any(|view| !view.is_direct) {
-        return Ok(false);
+    before: &ReleaseAudit,
+    now: &ReleaseAudit,
+    units: &dyn Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<Option<BTreeSet<(u32, u32)>>, StoreError> {
+    // One version at a time, since either may be large.
+    let mut old_classes = BTreeSet::new();
+    match catalog.open_if_readable(&old.object)? {
+        Some(view) if view.units().len() == before.unit_classes().count() => {
+            for (unit, class) in in_planned_order(view.units()).iter().zip(before.unit_classes()) {
+                old_classes.insert((identity(&unit), class));
+            }
+        }
+        _ => return Ok(None),
     }
+
+    let Some(units) = units()?.filter(|units| units.len() == now.unit_classes().count()) else { return Ok(None) };
+    let mut changed = BTreeSet::new();
+    for (unit, class) in units.iter().zip(now.unit_classes()) {
+        let Some(marking) = now.classes.get(class as usize) else { continue };
+        let identity = identity(&unit);
+        let was: Vec<u32> = old_classes.range((identity, 0)..=(identity, u32::MAX)).map(|was| was.1).collect();
+
+        // Equal units may have different markings in both versions.
+        if !was.iter().filter_map(|was| before.classes.get(*was as usize)).any(|was| is_unchanged(was, marking)) {
+            changed.extend(was.into_iter().map(|was| (was, class)));
+        }
+    }
+    Ok(Some(changed))
+}
+
+/// [`changed_classes`] from the tables alone: a class that has gained units may have gained them from any other.
+fn possible_changes(before: &ReleaseAudit, now: &ReleaseAudit) -> BTreeSet<(u32, u32)> {
+    let sizes_before = class_sizes(before);
+    let mut changed = BTreeSet::new();
+    for (class, size) in class_sizes(now) {
+        let Some(marking) = now.classes.get(class as usize) else { continue };
+        let (same, others): (Vec<_>, Vec<_>) =
+            (0u32..).zip(&before.classes).partition(|(_, was)| is_unchanged(was, marking));
+
+        let size_before: usize = same.iter().filter_map(|(was, _)| sizes_before.get(was)).sum();
+        if size > size_before {
+            changed.extend(others.into_iter().map(|(was, _)| (was, class)));
+        }
+    }
+    changed
+}
+
+fn class_sizes(table: &ReleaseAudit) -> BTreeMap<u32, usize> {
+    let mut sizes = BTreeMap::new();
+    for class in table.unit_classes() {
+        *sizes.entry(class).or_default() += 1;
+    }
+    sizes
+}
+
+/// A retention period moves the destroy-by time with each version, which is no reason to withdraw anything.
+fn is_unchanged(old: &MarkingClass, new: &MarkingClass) -> bool {
+    let is_extended = old.destroy_by.is_some() && old.destroy_by < new.destroy_by;
+    if is_extended { *old == MarkingClass { destroy_by: old.destroy_by, ..new.clone() } } else { old == new }
+}
+
+/// Whether the new version's units further restrict a unit of `old`, or cannot be read.
+fn restricts(
+    catalog: &Catalog,
+    old: &ObjectRecord,
+    units: &dyn Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<bool, StoreError> {
     let mut before = BTreeMap::<u64, Vec<Marking>>::new();
     if let Some(view) = catalog.open_if_readable(&old.object)? {
         for unit in view.units().iter() {
@@ -100,7 +166,7 @@ pub(crate) fn restricts_unshared(
         let markings = before.get(&identity(unit));
         markings.is_some_and(|markings| markings.iter().all(|was| adds_restriction(was, &unit.marking)))
     };
-    Ok(catalog.open_if_readable(&new.object)?.is_some_and(|view| view.units().iter().any(|unit| is_restricted(&unit))))
+    Ok(units()?.is_none_or(|units| units.iter().any(|unit| is_restricted(&unit))))
 }
 
 /// Labelling an unlabelled unit adds a restriction only if the label is stricter than the default.
@@ -109,13 +175,13 @@ fn adds_restriction(old: &Marking, new: &Marking) -> bool {
 }
 
 /// The marking classes of units that each recipient got.
-fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
+pub(super) fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
     let released = table.recipients.iter().enumerate().map(|(at, hub)| (hub.hub, table.released_classes(at)));
     released.filter(|(_, classes)| !classes.is_empty()).collect()
 }
 
 /// Identifies a unit across versions by its UUID or else its values. Paths are unsuitable, as they shift when a marking changes.
-fn identity(unit: &Unit) -> u64 {
+pub(super) fn identity(unit: &Unit) -> u64 {
     let mut hasher = DefaultHasher::new();
     match (unit.kind, unit.uuid) {
         (UnitKind::Container, _) => {}

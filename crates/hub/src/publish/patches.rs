@@ -47,6 +47,10 @@ pub(super) fn patch_for(
     if !is_allowed || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
         return None;
     }
+    // Nobody relays a superseded base, so a hub that was away could not use the patch.
+    if planned.superseded.as_ref().is_some_and(|superseded| view.hubs.iter().any(|hub| superseded.concerns(hub))) {
+        return None;
+    }
     let base = find_base(service, &planned.parsed.object, &view.hubs);
     let (base, base_payload) = base
         .inspect_err(|error| tracing::warn!(%error, "cannot read the earlier version; sending a whole view"))

@@ -222,7 +222,7 @@ fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptE
             .is_ok_and(|before| before.at_least_as_strict_as(&waiting.marking));
         if is_stricter || is_overdue || is_expired {
             tracing::warn!(object = uuid.hyphenated(), %error, "an object is not served until its newer version can be read");
-            sync.withdrawals.hide_outdated(earlier)?;
+            sync.withdrawals.hide_predecessors(&waiting.object, &waiting.marking)?;
         }
     }
     let is_superseded = served.is_some_and(|record| (record.object.version, record.object.index) > (version, index));

@@ -7,6 +7,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{WithdrawalCase, Withdrawals};
 use crate::catalog::ownership::own_versions;
+use crate::catalog::superseded;
 use crate::error::ServiceError;
 
 /// The current edition, and the one that notifications compare it with.
@@ -58,8 +59,10 @@ impl Withdrawals {
             if record.is_content_lost() {
                 continue;
             }
+            let is_kept = matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted)
+                || superseded::is_hidden(&self.store, &record)?;
             // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
-            if matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted) && catalog.is_edition(&record)? {
+            if is_kept && catalog.is_edition(&record)? {
                 copies.push(record);
             }
         }

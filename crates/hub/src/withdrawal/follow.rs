@@ -17,6 +17,7 @@ use cresset_provenance::{Store, StoreError};
 use super::class::is_stronger_class;
 use super::mass::RecentWithdrawals;
 use super::{Class, WithdrawalCase, Withdrawals, direct, unshared};
+use crate::catalog::superseded;
 use crate::counted_lock::CountedLock;
 use crate::log::erasures::FOLLOWED;
 use crate::{review, suppression};
@@ -32,6 +33,13 @@ pub(super) struct LoggedWithdrawal {
     pub(super) at: UnixSeconds,
     /// The copy is destroyed only if a person confirms it.
     pub(super) needs_person: bool,
+}
+
+/// A leaf that withdraws or supersedes a view.
+struct FoundLeaf<'l> {
+    index: LeafIndex,
+    leaf: &'l Leaf,
+    withdrawal: LoggedWithdrawal,
 }
 
 /// The size of a log up to which its withdrawals are applied.
@@ -73,29 +81,32 @@ impl Withdrawals {
         let private =
             leaves.filter(|(_, leaf)| origin.id == self.log.me && leaf.kind == LeafKind::Private && leaf.flags.urgent);
         let own_targets = unshared::targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
+
         let mut found = Vec::new();
-        let mut reasons = Vec::new();
         for (index, entry) in (followed..).map(LeafIndex).zip(&entries) {
             if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf, &own_targets)?
                 && !self.store.logs.is_behind_fork(log, index)?
             {
-                found.push(withdrawal);
-                reasons.push(index);
+                found.push(FoundLeaf { index, leaf: &entry.leaf, withdrawal });
             }
         }
+
         if origin.id == self.log.me && !found.is_empty() {
-            let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
-            let with_reason = |(found, index)| {
-                let audit = self.store.logs.audit_part(log, index)?;
-                let reason = audit.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
-                Ok((found, reason.unwrap_or_default()))
+            let found = {
+                let _intake = intake.lock();
+                self.take_supersessions(origin.id, log, found)?
             };
-            self.apply_own(found.into_iter().zip(reasons).map(with_reason).collect::<Result<_, StoreError>>()?)?;
+            let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
+            self.follow_own(log, found)?;
         } else if !found.is_empty() {
             let _intake = intake.lock();
-            let copies = found.into_iter().map(|found| Ok((found, self.copy_at(&found.log, found.index)?)));
-            self.open_cases_for(origin.id, size, copies.collect::<Result<_, StoreError>>()?)?;
+            let mut copies = Vec::new();
+            for FoundLeaf { withdrawal, .. } in self.take_supersessions(origin.id, log, found)? {
+                copies.push((withdrawal, self.copy_at(&withdrawal.log, withdrawal.index)?));
+            }
+            self.open_cases_for(origin.id, size, copies)?;
         }
+
         if origin.id != self.log.me {
             for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
                 self.stop_fetching(log, &entry.leaf, intake)?;
@@ -104,6 +115,51 @@ impl Withdrawals {
         let next = followed + entries.len() as u64;
         self.set_followed(log, next)?;
         Ok(!entries.is_empty() && next < size)
+    }
+
+    /// Applies the leaves that only supersede their target, and returns the others.
+    fn take_supersessions<'l>(
+        &self,
+        origin: HubId,
+        log: &LogId,
+        found: Vec<FoundLeaf<'l>>,
+    ) -> Result<Vec<FoundLeaf<'l>>, StoreError> {
+        let mut superseded = Vec::new();
+        let mut withdrawn = Vec::new();
+        for found in found {
+            let target = self.target_of(&found.withdrawal)?;
+            if self.is_supersession(log, found.leaf, &target)? {
+                superseded.push(target);
+            } else {
+                withdrawn.push(found);
+            }
+        }
+
+        self.apply_supersessions(origin, &superseded)?;
+        Ok(withdrawn)
+    }
+
+    /// Applies withdrawals in the local log, and notes that their views need no supersession any more.
+    fn follow_own(&self, log: &LogId, found: Vec<FoundLeaf<'_>>) -> Result<(), StoreError> {
+        let mut with_reasons = Vec::new();
+        let mut ended = Vec::new();
+        for FoundLeaf { index, withdrawal, .. } in found {
+            let audit = self.store.logs.audit_part(log, index)?;
+            let reason = audit.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
+            with_reasons.push((withdrawal, reason.unwrap_or_default()));
+            ended.push(superseded::ended_row(&self.target_of(&withdrawal)?.leaf));
+        }
+        if ended.is_empty() {
+            return Ok(());
+        }
+
+        self.apply_own(with_reasons)?;
+        self.store.cursors.change_cursors(ended)
+    }
+
+    fn target_of(&self, withdrawal: &LoggedWithdrawal) -> Result<LeafRef, StoreError> {
+        let LoggedWithdrawal { log, index, .. } = *withdrawal;
+        Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }
 
     /// Stops waiting for an envelope that its origin has destroyed, such as an edition of a feed that passed while this hub was away.
@@ -249,7 +305,7 @@ impl Withdrawals {
     pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         self.hide_in(record, &mut update)?;
-        if update.standings.is_empty() { Ok(()) } else { self.store.update(update) }
+        if update.standings.is_empty() && update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
     }
 
     pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
@@ -263,6 +319,10 @@ impl Withdrawals {
                 let cases = review::cases(&self.review)?.into_iter().filter(|(_, case)| is_its(case));
                 self.store.queues.remove(Queue::Review, &cases.map(|(number, _)| number).collect::<Vec<_>>())?;
                 update.standings.push((record.object, ObjectStatus::Dropped));
+            }
+            // From now on it is more than superseded.
+            ObjectStatus::Withdrawn if superseded::is_hidden(&self.store, record)? => {
+                update.cursors.push((superseded::hidden_key(&record.object), None));
             }
             ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
         }

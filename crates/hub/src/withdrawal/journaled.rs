@@ -110,7 +110,7 @@ impl Withdrawals {
         Ok(Some(stored))
     }
 
-    fn has_followed_own_log(&self) -> Result<bool, StoreError> {
+    pub(super) fn has_followed_own_log(&self) -> Result<bool, StoreError> {
         let log = &self.log.id;
         Ok(self.log.writer.status().gate_open && followed(&self.store, log)? >= self.store.logs.log_size(log)?.0)
     }

@@ -19,11 +19,13 @@ mod order;
 mod outdated;
 mod record;
 mod rows;
+mod supersessions;
 mod suppress;
 #[cfg(test)]
 pub(crate) mod tests;
 mod too_wide;
 mod undelivered;
+mod unfinished;
 mod unshared;
 
 use std::sync::Arc;
@@ -47,10 +49,10 @@ pub(crate) use imported::drop_reimported_copies;
 pub(crate) use journaled::finish_unapplied;
 pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
-pub(crate) use outdated::is_outdated;
 pub use record::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
 pub use too_wide::withdraw_too_wide;
 pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
+pub(crate) use unfinished::finish_supersessions;
 
 /// Withdraws, hides and destroys objects. Every method blocks.
 pub struct Withdrawals {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cresset_protocol::domain;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
@@ -11,7 +10,6 @@ use cresset_protocol::log::private::{WithdrawCode, WithdrawShare, withdrawal_bin
 use cresset_protocol::suite::Suite;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
 use super::follow::LoggedWithdrawal;
@@ -22,6 +20,7 @@ use crate::error::ServiceError;
 use crate::log::erasures::version_at;
 use crate::log::is_kept;
 use crate::log::records::record;
+use crate::log::supersession::withdrawal_key;
 use crate::publish::history::no_record;
 use crate::publish::hold;
 
@@ -207,7 +206,7 @@ impl Withdrawals {
         } else {
             self.log.maker(true).withdraw(record, target.leaf, order.class)
         };
-        let key = PublishKey(domain::LOG.digest(&[b"withdraw", &target.leaf.0, &[order.class as u8]]));
+        let key = withdrawal_key(&target.leaf, order.class);
         Ok(NewLeaf { publish_key: Some(key), ..leaf })
     }
 

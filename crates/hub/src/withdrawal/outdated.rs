@@ -1,28 +1,136 @@
-//! Stops serving a received version whose successor has arrived but cannot be read (`protocol-spec/24-patches.md`, 24.4).
+//! Stops serving a version whose successor is not served here (`protocol-spec/13-withdrawal.md`, 13.8).
+//!
+//! Unlike a withdrawal, this opens no case: nothing is destroyed or suppressed. Callers hold the ingest lock.
 
-use cresset_provenance::objects::ObjectRecord;
+use cresset_policy::MarkingClass;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
-use cresset_provenance::{Store, StoreError};
 
-use super::{Withdrawals, rows};
-
-/// Key prefix for such copies. It tells them from copies that were hidden for a data subject.
-const OUTDATED: &str = "withdrawal/outdated/";
-
-/// Whether a copy is kept, and hidden because it is outdated.
-pub(crate) fn is_outdated(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
-    Ok(record.data_key.is_some() && store.cursors.cursor(&row(record))?.is_some())
-}
+use super::{Class, Withdrawals, cascade};
+use crate::catalog::lineage::{self, LineageSource};
+use crate::publish::derived::lacking;
+use crate::catalog::superseded::{self, SupersededScope, UnservedSuccessor};
 
 impl Withdrawals {
-    pub(crate) fn hide_outdated(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        let mut update = WithdrawalBatch::default();
-        self.hide_in(record, &mut update)?;
-        update.cursors.push((row(record), Some(Vec::new())));
-        self.store.update(update)
-    }
-}
+    /// Hides the predecessors of a received version that is held, refused or unreadable, including those that arrive later.
+    pub(crate) fn hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
+        let ObjectRef { uuid, version, log, index } = *successor;
+        let snapshot = self.log.membership.snapshot();
+        let Some(origin) = snapshot.roster.hub_by_log(&log).map(|hub| hub.id) else { return Ok(()) };
+        let Some(last) = version.0.checked_sub(1).map(ObjectVersion) else { return Ok(()) };
 
-fn row(record: &ObjectRecord) -> String {
-    rows::of_leaf(OUTDATED, &record.object.log, record.object.index)
+        // The key of a blocked, suspended or forked origin may be stolen, and must not hide what the hub really sent.
+        if origin == self.log.me || !snapshot.may_receive(&origin) || self.store.logs.is_behind_fork(&log, index)? {
+            return Ok(());
+        }
+
+        if UnservedSuccessor::of(&self.store, successor)?.is_none() {
+            let row = UnservedSuccessor { version, index, marking: marking.clone() };
+            self.store.cursors.set_cursor(&UnservedSuccessor::key(successor), &codec::encode(&row))?;
+        }
+
+        let mut update = WithdrawalBatch::default();
+        self.hide_up_to(origin, &uuid, last, &mut update)?;
+        self.restrict_derived(origin, &uuid, None, &mut update)?;
+
+        // Most objects are new, and must not cost a synced write each.
+        if !update.standings.is_empty() || !update.cursors.is_empty() {
+            self.store.update(update)?;
+            self.cascading.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Queues the withdrawal of what was derived from an object whose stricter version was not admitted, and so cannot be compared
+    /// with it. `logged` is the newest version that `update` records as superseded by a leaf.
+    pub(super) fn restrict_derived(
+        &self,
+        origin: HubId,
+        uuid: &ObjectUuid,
+        logged: Option<ObjectVersion>,
+        update: &mut WithdrawalBatch,
+    ) -> Result<(), StoreError> {
+        let versions = self.publisher.catalog.versions(uuid)?;
+        let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
+        let Some(successor) = UnservedSuccessor::of(&self.store, &newest.object)? else { return Ok(()) };
+
+        let required = MarkingClass::from(&successor.marking);
+        let marking = minicbor::decode::<Marking>(&newest.marking);
+        let is_stricter = marking.is_ok_and(|it| lacking(&MarkingClass::from(&it), &required, self.log.now()).is_some());
+        let has_ended = match self.leaf_of(newest) {
+            Ok(view) => superseded::has_ended(&self.store, &view.leaf)?,
+            // A direct delivery can arrive before its leaf is mirrored.
+            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => false,
+            Err(error) => return Err(error),
+        };
+        let is_logged = has_ended || logged >= Some(newest.object.version);
+        if !is_stricter && !is_logged {
+            return Ok(());
+        }
+
+        for source in versions.iter().map(LineageSource::of) {
+            if lineage::withdrawal_of(&self.store, &source)?.is_none() {
+                cascade::queue(&source, Class::SourceProtection, update);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes sure that no version up to `last` is served, or can be accepted in review. Copies from other hubs are left alone.
+    pub(super) fn hide_up_to(
+        &self,
+        origin: HubId,
+        uuid: &ObjectUuid,
+        last: ObjectVersion,
+        update: &mut WithdrawalBatch,
+    ) -> Result<(), StoreError> {
+        // No older version ever takes the place of the current one, so only that needs hiding.
+        let current = self.store.catalog.current(uuid)?.live().map(|record| record.object.version);
+
+        for record in self.store.catalog.object_records(uuid)? {
+            if record.origin != origin || record.object.version > last {
+                continue;
+            }
+            match record.standing {
+                ObjectStatus::Held => self.hide_in(&record, update)?,
+                ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
+                    self.hide_in(&record, update)?;
+                    update.cursors.push((superseded::hidden_key(&record.object), Some(Vec::new())));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the status of a copy that is about to be stored, if its successor overtook it. Returns whether it did.
+    pub(crate) fn hide_if_superseded(&self, arrival: &mut ObjectRecord) -> Result<bool, StoreError> {
+        let copy = arrival.object;
+        let is_superseded = if arrival.origin == self.log.me {
+            SupersededScope::decided(&self.store, &copy.uuid)?.is_some_and(|scope| scope.here >= copy.version)
+        } else {
+            UnservedSuccessor::of(&self.store, &copy)?.is_some()
+        };
+        if !is_superseded {
+            return Ok(false);
+        }
+
+        if arrival.standing == ObjectStatus::Held {
+            arrival.standing = ObjectStatus::Dropped;
+            return Ok(true);
+        }
+
+        let current = self.store.catalog.current(&copy.uuid)?.live();
+        if current.is_some_and(|current| current.object.version > copy.version) {
+            return Ok(false);
+        }
+
+        self.store.cursors.set_cursor(&superseded::hidden_key(&copy), &[])?;
+        arrival.standing = ObjectStatus::Withdrawn;
+        Ok(true)
+    }
 }

@@ -9,7 +9,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::release_table;
 use crate::catalog::views::in_planned_order;
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
@@ -54,7 +54,7 @@ impl Withdrawals {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
             let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
             let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
-            own.try_for_each(|record| self.examine(record, false))
+            own.try_for_each(|record| self.examine_version(record))
         })
     }
 
@@ -72,13 +72,20 @@ impl Withdrawals {
         Ok(self.publisher.unconfirmed_withdrawals()?)
     }
 
+    /// Withdraws the earlier views that a local version shows to be too wide, unless that waits for a confirmation.
+    pub(super) fn examine_version(&self, new: &ObjectRecord) -> Result<(), ServiceError> {
+        self.examine(new, false)
+    }
+
     fn examine(&self, new: &ObjectRecord, is_confirmed: bool) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
         let version = new.object.version;
-        let mut earlier = own_versions(&self.publisher.catalog, &uuid)?;
-        earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        let Some(previous) = earlier.last() else { return Ok(()) };
         let catalog = &self.publisher.catalog;
+        let earlier = narrowing::versions_before(catalog, &uuid, version)?;
+        if earlier.is_empty() {
+            return Ok(());
+        }
+
         let Some(table) = release_table(catalog, new)? else { return Ok(()) };
         let units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
         let mut hubs = narrowing::hubs(catalog, &earlier, &table, units)?;
@@ -93,14 +100,15 @@ impl Withdrawals {
             && !is_confirmed
             && self.log.may_log_release().is_ok();
         let settle = || Ok(unconfirmed.map_or(Ok(()), |waiting| waiting.remove(&self.publisher))?);
-        if hubs.is_empty() && !narrowing::restricts_unshared(catalog, previous, new)? {
+        if hubs.is_empty() {
             return settle();
         }
         let mut views = self.publisher.catalog.views_of_all(&earlier)?;
         let pruned = catalog.views_of_all(&self.pruned_editions(&uuid, version)?)?;
         views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));
-        // Also withdraw unreleased versions, because a restore that loses the new version would serve them again.
-        views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.envelope.is_none());
+        // Also withdraw unreleased versions, because a restore that loses the new version would serve them again. Unknown
+        // recipients may be any hub.
+        views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.hubs.is_empty());
         // The local copies are kept, but objects derived from them may also have been shared too widely.
         let mut update = WithdrawalBatch::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {

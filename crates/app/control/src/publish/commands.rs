@@ -391,6 +391,7 @@ mod tests {
                 overridden: None,
                 not_released: None,
                 earlier: Vec::new(),
+                superseded_at: Vec::new(),
                 affected: Vec::new(),
                 inputs: None,
                 feed: None,

@@ -97,11 +97,11 @@ impl ViewRefreshInputs<'_> {
         }
         let is_accepted = |version: &ObjectHandle| {
             let stored = version.stored.0;
-            !version.is_withdrawn && stored <= source.accepted_until && !source.rejects(&uuid, stored)
+            stored <= source.accepted_until && !source.rejects(&uuid, stored)
         };
-        let versions = self.reader.versions(&uuid)?;
+        let versions = self.versions_in_good_standing(&uuid)?;
         let mut arrival = (part.stored, part.table.object.index.0);
-        for version in versions.iter().filter(|it| it.stored.0 > source.accepted_until && !it.is_withdrawn) {
+        for version in versions.iter().filter(|it| it.stored.0 > source.accepted_until) {
             if self.reader.superseded_grant(version)?.is_some() {
                 arrival = (version.stored.0, version.object.index.0);
                 break;
@@ -122,6 +122,17 @@ impl ViewRefreshInputs<'_> {
         };
         part.base = Some(LastAcceptedVersion { revision, version, has_row, replaceable, arrival });
         Ok(())
+    }
+
+    /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.
+    fn versions_in_good_standing(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
+        let mut versions = Vec::new();
+        for version in self.reader.versions(uuid)? {
+            if !version.is_withdrawn || self.reader.is_superseded(&version)? {
+                versions.push(version);
+            }
+        }
+        Ok(versions)
     }
 
     /// How many distinct values of a feed's accepted edition the current one has dropped. Benign ones never counted, so they make no

@@ -11,7 +11,8 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::decision::{ReadGrant, Visibility};
 use crate::access::handle::ObjectHandle;
-use crate::withdrawal::{Class, WithdrawalCase, is_outdated};
+use crate::catalog::superseded;
+use crate::withdrawal::{Class, WithdrawalCase};
 
 /// Withdrawal class for data that local policy or the account now hides. The same content may be transferred again later.
 const HIDDEN: Class = Class::Error;
@@ -59,7 +60,7 @@ impl TransferReader<'_> {
     fn class_of(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
         let log = &self.reader.access.log;
         let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
-        let without_case = if has_expired || log.leaving.is_ordered() || is_outdated(&log.store, record)? {
+        let without_case = if has_expired || log.leaving.is_ordered() || superseded::is_hidden(&log.store, record)? {
             HIDDEN
         } else {
             Class::PersonalData

@@ -13,6 +13,7 @@ pub(super) const ROWS: &[&str] = &[
     "private/subscriptions/",
     "private/withdrawal/order/",
     "retention/pruned/",
+    "superseded/decided/",
     "transfer-members/",
 ];
 

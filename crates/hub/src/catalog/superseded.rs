@@ -1,0 +1,175 @@
+//! What this hub knows about superseded versions (`protocol-spec/13-withdrawal.md`, 13.8).
+//!
+//! A stored successor replaces its predecessors by itself. These rows cover a successor that is held, refused, unreadable or lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::views::ReleasedView;
+
+/// Key prefix for the copies that are hidden only because they are superseded.
+const HIDDEN: &str = "withdrawal/outdated/";
+/// Key prefix for the [`UnservedSuccessor`] of a received object.
+const SUCCESSOR: &str = "superseded/successor/";
+/// Key prefix for the views whose supersession, or own withdrawal, was read in the log.
+const ENDED: &str = "superseded/ended/";
+/// Key prefix for the [`SupersededScope`] of a local object. The journal covers these rows.
+const DECIDED: &str = "superseded/decided/";
+/// Key prefix for the scopes whose leaves are all in the log. These rows are not journaled, so a restore rolls them back.
+const LOGGED: &str = "superseded/logged/";
+
+/// A change to a named row, for a batch.
+type RowChange = (String, Option<Vec<u8>>);
+
+/// Whether a copy is hidden because it is superseded. Its status is `Withdrawn`, but nobody has withdrawn or erased it.
+pub(crate) fn is_hidden(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
+    if record.standing != ObjectStatus::Withdrawn || record.data_key.is_none() {
+        return Ok(false);
+    }
+
+    Ok(store.cursors.cursor(&hidden_key(&record.object))?.is_some())
+}
+
+/// The name of the row that exists while [`is_hidden`] holds.
+pub(crate) fn hidden_key(copy: &ObjectRef) -> String {
+    format!("{HIDDEN}{}/{:016x}", copy.log, copy.index.0)
+}
+
+/// Whether this hub has read in the log that a view is superseded or, for an own view, withdrawn.
+pub(crate) fn has_ended(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
+    Ok(store.cursors.cursor(&format!("{ENDED}{view}"))?.is_some())
+}
+
+pub(crate) fn ended_row(view: &NodeHash) -> RowChange {
+    (format!("{ENDED}{view}"), Some(Vec::new()))
+}
+
+/// The newest version in a log that arrived here but was held, refused or unreadable.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct UnservedSuccessor {
+    #[n(0)]
+    pub(crate) version: ObjectVersion,
+    #[n(1)]
+    pub(crate) index: LeafIndex,
+    /// The strictest marking in its view.
+    #[n(2)]
+    pub(crate) marking: Marking,
+}
+
+impl UnservedSuccessor {
+    /// The successor of a copy. It must also come later in the log, so that one excessive version number cannot block an object.
+    pub(crate) fn of(store: &Store, copy: &ObjectRef) -> Result<Option<Self>, StoreError> {
+        let newest: Option<Self> = read(store, &Self::key(copy))?;
+        Ok(newest.filter(|newest| newest.version > copy.version && newest.index > copy.index))
+    }
+
+    /// The row's name includes the log, so that a hub which claims another's UUID affects only its own copies.
+    pub(crate) fn key(copy: &ObjectRef) -> String {
+        format!("{SUCCESSOR}{}/{}", copy.log, copy.uuid)
+    }
+}
+
+/// The versions of a local object that must not be served again, and where. Each number includes the versions before it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct SupersededScope {
+    #[n(0)]
+    pub(crate) uuid: ObjectUuid,
+    /// At this hub.
+    #[n(1)]
+    pub(crate) here: ObjectVersion,
+    /// At other hubs.
+    #[n(2)]
+    pub(crate) hubs: BTreeMap<HubId, ObjectVersion>,
+    /// Versions that went to nobody, and need a leaf because no peer can give their successor back.
+    #[n(3)]
+    pub(crate) unshared: Option<ObjectVersion>,
+}
+
+impl SupersededScope {
+    /// Everything that was decided about an object.
+    pub(crate) fn decided(store: &Store, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+        read(store, &format!("{DECIDED}{uuid}"))
+    }
+
+    /// The part of it that is known to be logged. A new log generation starts without, since it may have cut those leaves off.
+    pub(crate) fn logged(store: &Store, log: &LogId, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+        read(store, &format!("{LOGGED}{log}/{uuid}"))
+    }
+
+    /// The decisions that are not known to be logged.
+    pub(crate) fn unfinished(store: &Store, log: &LogId) -> Result<Vec<Self>, StoreError> {
+        let logged = BTreeMap::from_iter(store.cursors.cursors_from(&format!("{LOGGED}{log}/"), "", usize::MAX)?);
+        let mut decided = store.cursors.cursors_from(DECIDED, "", usize::MAX)?;
+        decided.retain(|(name, row)| logged.get(name) != Some(row));
+
+        decided.iter().map(|(_, row)| decode(row)).collect()
+    }
+
+    pub(crate) fn decided_row(&self) -> RowChange {
+        (format!("{DECIDED}{}", self.uuid), Some(codec::encode(self)))
+    }
+
+    pub(crate) fn logged_row(&self, log: &LogId) -> RowChange {
+        (format!("{LOGGED}{log}/{}", self.uuid), Some(codec::encode(self)))
+    }
+
+    /// Adds an earlier decision. Where both apply this one counts, since a restored hub may continue with lower versions.
+    pub(crate) fn inherit(&mut self, earlier: &Self) {
+        for (hub, version) in &earlier.hubs {
+            self.hubs.entry(*hub).or_insert(self.here.min(*version));
+        }
+        self.unshared = self.unshared.or(earlier.unshared.min(Some(self.here)));
+    }
+
+    /// The hubs at which a version is superseded.
+    fn hubs_of(&self, version: ObjectVersion) -> BTreeSet<HubId> {
+        self.hubs.iter().filter(|(_, last)| **last >= version).map(|(hub, _)| *hub).collect()
+    }
+
+    /// Whether a version may need leaves under this scope that it did not need under `other`.
+    pub(crate) fn exceeds(&self, other: &Self, version: ObjectVersion) -> bool {
+        let adds_unshared = self.unshared >= Some(version) && other.unshared < Some(version);
+        adds_unshared || !self.hubs_of(version).is_subset(&other.hubs_of(version))
+    }
+
+    /// Whether a view needs a leaf. Unknown recipients may be any hub.
+    pub(crate) fn covers(&self, view: &ReleasedView) -> bool {
+        if view.envelope.is_none() {
+            return self.unshared >= Some(view.version);
+        }
+
+        let hubs = self.hubs_of(view.version);
+        if view.hubs.is_empty() { !hubs.is_empty() } else { !hubs.is_disjoint(&view.hubs) }
+    }
+}
+
+/// What a planned version supersedes.
+#[derive(Clone, Debug)]
+pub(crate) struct SupersededViews {
+    pub(crate) scope: SupersededScope,
+    /// The views that need a leaf, newest first.
+    pub(crate) views: Vec<ReleasedView>,
+}
+
+impl SupersededViews {
+    /// Whether a hub was given one of the views.
+    pub(crate) fn concerns(&self, hub: &HubId) -> bool {
+        self.views.iter().any(|view| view.hubs.contains(hub))
+    }
+}
+
+fn read<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
+    store.cursors.cursor(name)?.map(|row| decode(&row)).transpose()
+}
+
+fn decode<T: for<'b> Decode<'b, ()>>(row: &[u8]) -> Result<T, StoreError> {
+    minicbor::decode(row).map_err(|_| StoreError::Inconsistent { what: "superseded version" })
+}

@@ -1,0 +1,58 @@
+//! A received version replaces the earlier ones whether or not it is admitted (`protocol-spec/13-withdrawal.md`, 13.8).
+
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::{ProcessedLeaf, StoreError};
+
+use super::open::OpenedView;
+use super::{IngestBatch, IngestOutcome, ReceiveError, ReceivedEnvelope};
+
+impl IngestBatch<'_> {
+    /// Decides on a view, and hides it or its predecessors as the order of their versions requires.
+    pub(super) fn admit_in_succession(
+        &mut self,
+        received: &ReceivedEnvelope,
+        opened: OpenedView,
+        reception: &mut ProcessedLeaf,
+    ) -> Result<IngestOutcome, ReceiveError> {
+        let share = opened.view.share().clone();
+        let outcome = self.admit(received, opened, reception);
+
+        // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
+        let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
+        if matches!(outcome, Ok(IngestOutcome::Held | IngestOutcome::Refused) | Err(ReceiveError::ReviewFull)) {
+            self.supersede_by(received, &share)?;
+        }
+        if let Some(object) = &mut decided.object
+            && self.ingest.withdrawals.hide_if_superseded(&mut object.record)?
+        {
+            decided.review = None;
+        }
+
+        *reception = decided;
+        outcome
+    }
+
+    /// Hides the predecessors of a view that cannot be read, if its opening says which version it is.
+    pub(super) fn supersede_by_unread(
+        &mut self,
+        received: &ReceivedEnvelope,
+        opening: &Opening,
+    ) -> Result<(), StoreError> {
+        let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(()) };
+        self.supersede_by(received, &share)
+    }
+
+    fn supersede_by(&mut self, received: &ReceivedEnvelope, share: &PublishShare) -> Result<(), StoreError> {
+        // A predecessor in this batch must be stored before it can be hidden.
+        let mut pending = self.pending.iter().filter_map(|reception| reception.object.as_ref());
+        if pending.any(|object| object.record.object.uuid == share.uuid) {
+            self.settle()?;
+            self.uuids.insert(share.uuid);
+        }
+
+        let successor = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+        self.ingest.withdrawals.hide_predecessors(&successor, &share.marking)
+    }
+}

@@ -1,0 +1,95 @@
+//! Writes a supersession to the log and the journal.
+
+use cresset_protocol::ids::NodeHash;
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_provenance::{AppendResponse, NewLeaf, Store, StoreError};
+
+use crate::catalog::ownership::own_versions;
+use crate::catalog::superseded::{self, SupersededScope};
+use crate::catalog::views::ReleasedView;
+use crate::log::{is_durable, supersession};
+use crate::publish::{PlannedPublish, Publisher};
+
+/// The most views that are superseded in the append of their successor. A feed may have more; the older ones follow at once.
+const VIEWS_WITH_VERSION_MAX: usize = 512;
+
+/// The views in a scope that are not yet superseded or withdrawn, newest first.
+pub(crate) fn unlogged_views(service: &Publisher, scope: &SupersededScope) -> Result<Vec<ReleasedView>, StoreError> {
+    let mut copies = own_versions(&service.catalog, &scope.uuid)?;
+    copies.retain(|copy| copy.object.version <= scope.here);
+    if let Some(logged) = SupersededScope::logged(&service.store, &service.log.id, &scope.uuid)?
+        && logged.here <= scope.here
+    {
+        copies.retain(|copy| scope.exceeds(&logged, copy.object.version));
+    }
+
+    let mut views = Vec::new();
+    for view in service.catalog.views_of_all(&copies)?.into_iter().rev() {
+        if scope.covers(&view) && !is_logged(&service.store, &view.leaf.leaf)? {
+            views.push(view);
+        }
+    }
+    Ok(views)
+}
+
+fn is_logged(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
+    // A restore loses the idempotency keys, but the log is read again.
+    if superseded::has_ended(store, view)? || store.published_leaf(&supersession::key(view))?.is_some() {
+        return Ok(true);
+    }
+
+    for class in WithdrawReason::ALL {
+        if store.publish_state(&supersession::withdrawal_key(view, class))?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The leaves that supersede these views, except those that already wait in the writer's queue.
+pub(crate) fn leaves_for(service: &Publisher, views: &[ReleasedView]) -> Result<Vec<NewLeaf>, StoreError> {
+    let maker = service.log.maker(true);
+    let mut leaves = Vec::new();
+    for view in views {
+        if service.store.publish_state(&supersession::key(&view.leaf.leaf))?.is_none() {
+            leaves.extend(supersession::leaf(&service.store, &maker, &view.leaf)?);
+        }
+    }
+    Ok(leaves)
+}
+
+/// The leaves to append together with a version, so that no crash or restore can separate them from it.
+pub(crate) fn leaves_with(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<NewLeaf>, StoreError> {
+    let newest = planned.superseded.as_ref().and_then(|it| it.views.chunks(VIEWS_WITH_VERSION_MAX).next());
+    leaves_for(service, newest.unwrap_or_default())
+}
+
+/// Journals what an accepted version supersedes, since the disk may be lost before any peer has its leaves.
+pub(crate) fn remember(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    answer: &AppendResponse,
+) -> Result<(), StoreError> {
+    let Some(superseded) = &planned.superseded else { return Ok(()) };
+    if !is_durable(answer) {
+        return Ok(());
+    }
+
+    let store = &service.store;
+    let mut scope = superseded.scope.clone();
+    let earlier = SupersededScope::decided(store, &scope.uuid)?;
+    if let Some(earlier) = &earlier {
+        scope.inherit(earlier);
+    }
+
+    let is_finished = matches!(answer, AppendResponse::Signed { .. })
+        && superseded.views.len() <= VIEWS_WITH_VERSION_MAX
+        && earlier == SupersededScope::logged(store, &service.log.id, &scope.uuid)?;
+    if is_finished {
+        return store.cursors.change_cursors([scope.decided_row(), scope.logged_row(&service.log.id)]);
+    }
+
+    store.cursors.change_cursors([scope.decided_row()])?;
+    service.superseding.notify_one();
+    Ok(())
+}

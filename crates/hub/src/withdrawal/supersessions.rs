@@ -1,0 +1,63 @@
+//! Applies the leaves that say "this view is superseded" (`protocol-spec/13-withdrawal.md`, 13.8).
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HeaderDigest, HubId, LogId};
+use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
+use cresset_provenance::StoreError;
+use cresset_provenance::withdrawal::WithdrawalBatch;
+
+use super::Withdrawals;
+use crate::catalog::superseded;
+use crate::log::erasures::version_at;
+use crate::log::records::LeafMaker;
+use crate::log::supersession;
+
+impl Withdrawals {
+    /// Whether a withdrawal of `target`, found in `log`, only supersedes it. A hub that never opened the target cannot tell.
+    pub(super) fn is_supersession(&self, log: &LogId, leaf: &Leaf, target: &LeafRef) -> Result<bool, StoreError> {
+        let maker = LeafMaker { log, time: leaf.time, ..self.log.maker(true) };
+        let expected = supersession::leaf(&self.store, &maker, target)?;
+        Ok(expected.is_some_and(|expected| expected.entry.leaf == *leaf))
+    }
+
+    /// Stops serving and relaying these views of one origin. The caller holds the ingest lock.
+    pub(super) fn apply_supersessions(&self, origin: HubId, views: &[LeafRef]) -> Result<(), StoreError> {
+        let mut update = WithdrawalBatch::default();
+        let mut envelopes = Vec::new();
+        let mut newest = BTreeMap::new();
+
+        for view in views {
+            if superseded::has_ended(&self.store, &view.leaf)? {
+                continue;
+            }
+            update.cursors.push(superseded::ended_row(&view.leaf));
+            envelopes.push(HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0));
+            self.store.queues.remove_inbox(&view.log, view.index)?;
+
+            if let Some((uuid, version)) = version_at(&self.store, &view.log, view.index)? {
+                let last = newest.entry(uuid).or_insert(version);
+                *last = version.max(*last);
+            }
+
+            // An auditor expects an answer to every WITHDRAW.
+            if origin != self.log.me && self.copy_at(&view.log, view.index)?.is_some() {
+                update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
+            }
+        }
+        if envelopes.is_empty() {
+            return Ok(());
+        }
+
+        for (uuid, last) in newest {
+            self.hide_up_to(origin, &uuid, last, &mut update)?;
+            self.restrict_derived(origin, &uuid, Some(last), &mut update)?;
+        }
+        self.store.envelopes.erase_envelopes(&envelopes)?;
+        self.store.update(update)?;
+        self.cascading.notify_one();
+        Ok(())
+    }
+}
