@@ -76,6 +76,11 @@ impl UnservedSuccessor {
     }
 }
 
+/// The strictest marking of the version that superseded a copy and was not admitted on arrival.
+pub(crate) fn successor_marking(store: &Store, record: &ObjectRecord) -> Result<Option<Marking>, StoreError> {
+    Ok(UnservedSuccessor::of(store, &record.object)?.map(|successor| successor.marking))
+}
+
 /// The versions of a local object that must not be served again, and where. Each number includes the versions before it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

@@ -108,19 +108,23 @@ impl<'a> IngestBatch<'a> {
         reception: &mut ProcessedLeaf,
     ) -> Result<IngestOutcome, ReceiveError> {
         Ok(match opened {
-            DecryptionOutcome::View(opened) => self.admit(received, *opened, reception)?,
+            DecryptionOutcome::View(opened) => self.admit_in_succession(received, *opened, reception)?,
             DecryptionOutcome::Patch(waiting, _) => {
                 waiting.enqueue(self.ingest)?;
                 IngestOutcome::Postponed
             }
             DecryptionOutcome::Invalid(reason, opening) => {
+                self.supersede_by_unread(received, &opening)?;
                 // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
                 reception.opening = Some(opening);
                 let reason = (NotAcceptedReason::NotVerified, reason);
                 admit::refuse(self.ingest, received, ReceiptOutcome::RefusedInvalid, reason, reception)
             }
             // No receipt yet: the owner gets one when the object becomes readable.
-            DecryptionOutcome::Unreadable(reason) => {
+            DecryptionOutcome::Unreadable(reason, opening) => {
+                if let Some(opening) = &opening {
+                    self.supersede_by_unread(received, opening)?;
+                }
                 let is_direct = received.arrival == ArrivalRoute::Delivered;
                 let retry = if is_direct { DeferredRetry::Delivery } else { DeferredRetry::Inbox };
                 defer(self.ingest, &received.log, received.index, retry, &reason)?;

@@ -13,6 +13,7 @@ mod open;
 mod origin;
 mod patch;
 mod slice;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -39,6 +40,7 @@ use crate::review::ReviewQueue;
 use crate::review::not_taken::NotAcceptedCounts;
 use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
+use crate::withdrawal::Withdrawals;
 
 pub use admit::{contradiction, refusal};
 pub use batch::take;
@@ -74,6 +76,8 @@ pub struct IngestService {
     pub review: Arc<ReviewQueue>,
     /// The suppression list, with the values erased at this hub.
     pub(crate) suppressions: Arc<SuppressionService>,
+    /// Hides the versions that a received one supersedes.
+    pub(crate) withdrawals: Arc<Withdrawals>,
     /// How long relayed envelopes are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.

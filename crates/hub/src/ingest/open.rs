@@ -40,8 +40,8 @@ pub(super) enum DecryptionOutcome {
     Patch(Box<WaitingPatch>, Box<Patch>),
     /// The envelope decrypts, but its content does not match the logged commitment.
     Invalid(String, Opening),
-    /// It uses a feature that this software version does not know.
-    Unreadable(String),
+    /// It uses a feature that this software version does not know. The opening is there if it could be decrypted.
+    Unreadable(String, Option<Opening>),
     /// The validated contact card of the hub that sent it, with its time of issue.
     Contacts(UnixSeconds, Zeroizing<Vec<u8>>, Opening),
     /// An audience key for this hub.
@@ -149,12 +149,12 @@ fn open_or_skip(
         return Ok(DecryptionOutcome::KeptFirst);
     }
     if !received.leaf.kind.is_known() {
-        return Ok(DecryptionOutcome::Unreadable(format!("leaf {}", received.leaf.kind)));
+        return Ok(DecryptionOutcome::Unreadable(format!("leaf {}", received.leaf.kind), None));
     }
     match open_addressed(ingest, keys, received, &mut io::sink()) {
         Ok(DecryptionOutcome::View(opened)) => remove_erased_values(ingest, keys, received, opened),
         Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
-            Ok(DecryptionOutcome::Unreadable(error.to_string()))
+            Ok(DecryptionOutcome::Unreadable(error.to_string(), None))
         }
         opened => opened,
     }
@@ -269,8 +269,8 @@ fn verified(
     let OpenedEnvelope { opening, mut payload } = opened;
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
-        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record")),
-        Err(PublishShareError::Kind(_)) => return Ok(unreadable("record")),
+        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record", opening)),
+        Err(PublishShareError::Kind(_)) => return Ok(unreadable("record", opening)),
         Err(error) => return Ok(DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening)),
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
@@ -288,7 +288,7 @@ fn verified(
         }
         _ if is_compressed => match compressed::decompress(payload.into_vec()?.as_slice()) {
             Ok(whole) => (whole.len() as u64, Box::new(io::Cursor::new(whole)), None),
-            Err(ViewError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("view")),
+            Err(ViewError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("view", opening)),
             Err(error) => return Ok(DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening)),
         },
         _ => (payload.len(), Box::new(payload), key),
@@ -309,7 +309,7 @@ fn verified(
             let opened = OpenedView { view, object, opening, format_fault, classified, erased: ErasedValues::Absent };
             DecryptionOutcome::View(Box::new(opened))
         }
-        Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
+        Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view", opening),
         Err(ReadError::View(error)) => DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     })
@@ -325,7 +325,7 @@ fn patch(waiting: WaitingPatch, opened: OpenedEnvelope<impl Read>) -> Result<Dec
             DecryptionOutcome::Patch(Box::new(waiting), Box::new(patch))
         }
         Ok(_) => DecryptionOutcome::Invalid("a patch whose base does not precede it".to_owned(), opening),
-        Err(error) if error.is_unknown_content() => unreadable("patch"),
+        Err(error) if error.is_unknown_content() => unreadable("patch", opening),
         Err(error) => DecryptionOutcome::Invalid(format!("invalid patch: {error}"), opening),
     })
 }
@@ -357,8 +357,8 @@ fn indexed(
     Ok(ingest.catalog.new_object(record, view.units(), payload, Some(digest))?)
 }
 
-fn unreadable(part: &str) -> DecryptionOutcome {
-    DecryptionOutcome::Unreadable(format!("unknown kind or field in its {part}"))
+fn unreadable(part: &str, opening: Opening) -> DecryptionOutcome {
+    DecryptionOutcome::Unreadable(format!("unknown kind or field in its {part}"), Some(opening))
 }
 
 /// Copies what is read, and keeps write errors apart from errors of the payload.
@@ -441,7 +441,7 @@ fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<DecryptionOutcome, Rece
     let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
     Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
         Ok(issued) => DecryptionOutcome::Contacts(issued, card, opening),
-        Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable("contact card"),
+        Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable("contact card", opening),
         Err(error) => DecryptionOutcome::Invalid(error.to_string(), opening),
     })
 }

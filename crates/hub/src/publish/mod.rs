@@ -47,6 +47,7 @@ pub(crate) mod requeue;
 pub(crate) mod resend;
 mod respelled;
 pub mod response;
+pub(crate) mod restriction;
 pub(crate) mod returning;
 pub(crate) mod revise;
 mod rounds;
@@ -77,6 +78,7 @@ use tokio::sync::Notify;
 use crate::benign::BenignValueService;
 use crate::catalog::Catalog;
 use crate::catalog::lineage::LineageSource;
+use crate::catalog::superseded::SupersededViews;
 use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
 use crate::membership::Membership;
@@ -98,9 +100,9 @@ pub use error::{InputError, InputErrorKind, PublishError};
 pub use gateways::KnownVersion;
 pub use owners::OwnershipClaim;
 pub use republish::MarkingAnswers;
+pub(crate) use restriction::preview;
 pub use rounds::execute;
 pub(crate) use rounds::{check_quality, check_second_person};
-pub(crate) use supersede::preview;
 pub use under_way::{ObjectLockGuard, ObjectLocks};
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
@@ -190,6 +192,8 @@ pub struct Publisher {
     pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
     pub(crate) under_way: ObjectLocks,
+    /// Notified when a supersession is journaled whose leaves are not all in the log yet.
+    pub(crate) superseding: Notify,
     /// Held from the comparison of an edition with the last one until its release.
     pub(crate) editions: tokio::sync::Mutex<()>,
     /// Caches and progress for propagating markings between STIX documents.
@@ -230,6 +234,8 @@ pub struct PlannedPublish {
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
     pub earlier: Vec<EarlierVersionHolders>,
+    /// The earlier views that end whether or not this version arrives. Known after `preview` or [`execute`].
+    pub(crate) superseded: Option<Box<SupersededViews>>,
     /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after `preview`.
     pub(crate) is_kept_here: bool,
 }

@@ -82,10 +82,17 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
         not_released,
         earlier: earlier.collect(),
+        superseded_at: superseded_at(planned),
         affected: Vec::new(),
         inputs: planned.derivation.sources().map(|sources| sources.len()).filter(|count| *count > 0),
         feed: None,
     }
+}
+
+fn superseded_at(planned: &PlannedPublish) -> Vec<String> {
+    let Some(superseded) = &planned.superseded else { return Vec::new() };
+    let hubs = planned.plan.hubs.iter().filter(|hub| superseded.concerns(&hub.hub));
+    hubs.map(|hub| hub.country.to_string()).collect()
 }
 
 /// The response for a saved plan, with the current names of rules and hubs.

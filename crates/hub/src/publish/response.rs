@@ -92,6 +92,9 @@ pub struct PublishedObject {
     /// Hubs that hold an earlier version and get nothing of this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierVersion>,
+    /// Hubs that stop serving the earlier versions once they read this hub's log, even if they do not admit this one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub superseded_at: Vec<String>,
     /// The stored objects that it changes. A dry run also lists the object itself if that withdraws anything.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub affected: Vec<AffectedObject>,

@@ -15,7 +15,7 @@ use parking_lot::MutexGuard;
 use super::make::{ObjectLeaves, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;
 use super::supersede::{self, SupersessionNotice, SupersessionPlan};
-use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived};
+use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived, restriction};
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::is_durable;
 use crate::membership::MembershipSnapshot;
@@ -211,6 +211,12 @@ fn prepare<'a>(
     } else if !audiences.are_in_force(&snapshot, service.me, maker.time, announced) {
         return Ok(PrepareOutcome::NeedsGrant);
     }
+
+    if is_new && has_versions {
+        restriction::examine(service, planned)?;
+    }
+    let supersessions = restriction::leaves_with(service, planned)?;
+
     let mut made =
         if is_new { make(service, &snapshot, &maker, planned, has_versions)? } else { ObjectLeaves::default() };
     // In the same append, so that a crash cannot separate a version from its "superseded" notices.
@@ -226,6 +232,8 @@ fn prepare<'a>(
             }
         }
     }
+    made.leaves.extend(supersessions);
+
     // Check again, because the membership may have changed while a large object was encrypted.
     let is_allowed = check_membership(service, &service.membership.snapshot(), planned);
     if let Err(error) = is_allowed.and_then(|()| derived::record(service, planned)) {
@@ -373,6 +381,10 @@ impl<'a> AppendPipeline<'a> {
         // Wait for the last response first, so that this thread is woken only once.
         for (place, published, answer) in self.under_way.pop_front().into_iter().flatten().rev() {
             let answer = answer.recv().unwrap_or(AppendResponse::Unavailable);
+            // The log has the same fact, so a restriction does not fail for its second copy.
+            if let Err(error) = restriction::remember(self.service, &published.planned, &answer) {
+                tracing::error!(%error, "cannot journal that a version is superseded; make a backup");
+            }
             self.is_stuck |=
                 matches!(answer, AppendResponse::Busy | AppendResponse::Refused(_) | AppendResponse::Unavailable);
             self.done.insert(place, ExecutionOutcome::Published(Box::new(SubmittedPublish { answer, ..published })));

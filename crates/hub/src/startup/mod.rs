@@ -200,6 +200,7 @@ impl HubServices {
         publisher.suppressions.load()?;
         erasures::apply(log)?;
         let unapplied = recalls.hide_unapplied()?;
+        recalls.hide_superseded()?;
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
         store.after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
@@ -236,6 +237,7 @@ impl HubServices {
         tasks.restarting("retention", on(&retention, RetentionService::run));
         tasks.restarting("erasures", on(subjects, DataSubjectService::enforce));
         tasks.restarting("stricter versions", on(recalls, withdrawal::withdraw_too_wide));
+        tasks.restarting("superseded versions", on(recalls, withdrawal::finish_supersessions));
         tasks.restarting("derived objects", on(recalls, withdrawal::withdraw_derived));
         tasks.restarting("related objects", on(publisher, crate::publish::republish::run));
         tasks.restarting("embargoes", on(publisher, embargo::run));
@@ -342,6 +344,7 @@ impl HubServices {
             holds: Default::default(),
             outbox_indexes: Default::default(),
             under_way: Default::default(),
+            superseding: Notify::new(),
             editions: Default::default(),
             related: Default::default(),
         });
@@ -361,6 +364,7 @@ impl HubServices {
             review: review.clone(),
             relay_retention_s: u64::from(config.storage.relay_retention_days) * DAY_S,
             suppressions: publisher.suppressions.clone(),
+            withdrawals: recalls.clone(),
             intake: subjects.intake.clone(),
             received: Default::default(),
             not_taken: Default::default(),

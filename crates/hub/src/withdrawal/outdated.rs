@@ -1,8 +1,7 @@
 //! Stops serving a version whose successor is not served here (`protocol-spec/13-withdrawal.md`, 13.8).
 //!
-//! Unlike a withdrawal, this opens no case: nothing is destroyed or suppressed. Callers hold the ingest lock.
+//! Unlike a withdrawal, this opens no case: nothing is destroyed or suppressed.
 
-use cresset_policy::MarkingClass;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Marking;
@@ -12,11 +11,11 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::{Class, Withdrawals, cascade};
 use crate::catalog::lineage::{self, LineageSource};
-use crate::publish::derived::lacking;
 use crate::catalog::superseded::{self, SupersededScope, UnservedSuccessor};
 
 impl Withdrawals {
     /// Hides the predecessors of a received version that is held, refused or unreadable, including those that arrive later.
+    /// The caller holds the ingest lock.
     pub(crate) fn hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, index } = *successor;
         let snapshot = self.log.membership.snapshot();
@@ -45,8 +44,8 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Queues the withdrawal of what was derived from an object whose stricter version was not admitted, and so cannot be compared
-    /// with it. `logged` is the newest version that `update` records as superseded by a leaf.
+    /// Queues what was derived from an object whose next version was not admitted. If the log says that this version restricts
+    /// something, it may be any part. `logged` is the newest version that `update` records as superseded by a leaf.
     pub(super) fn restrict_derived(
         &self,
         origin: HubId,
@@ -56,19 +55,18 @@ impl Withdrawals {
     ) -> Result<(), StoreError> {
         let versions = self.publisher.catalog.versions(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
-        let Some(successor) = UnservedSuccessor::of(&self.store, &newest.object)? else { return Ok(()) };
+        if UnservedSuccessor::of(&self.store, &newest.object)?.is_none() {
+            return Ok(());
+        }
 
-        let required = MarkingClass::from(&successor.marking);
-        let marking = minicbor::decode::<Marking>(&newest.marking);
-        let is_stricter = marking.is_ok_and(|it| lacking(&MarkingClass::from(&it), &required, self.log.now()).is_some());
         let has_ended = match self.leaf_of(newest) {
             Ok(view) => superseded::has_ended(&self.store, &view.leaf)?,
             // A direct delivery can arrive before its leaf is mirrored.
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => false,
             Err(error) => return Err(error),
         };
-        let is_logged = has_ended || logged >= Some(newest.object.version);
-        if !is_stricter && !is_logged {
+        if !has_ended && logged < Some(newest.object.version) {
+            cascade::queue_examination(uuid, update);
             return Ok(());
         }
 
@@ -98,13 +96,19 @@ impl Withdrawals {
             match record.standing {
                 ObjectStatus::Held => self.hide_in(&record, update)?,
                 ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
-                    self.hide_in(&record, update)?;
-                    update.cursors.push((superseded::hidden_key(&record.object), Some(Vec::new())));
+                    hide_served(&record.object, update);
                 }
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Stops serving one admitted copy that nobody has withdrawn.
+    pub(super) fn hide_outdated(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        let mut update = WithdrawalBatch::default();
+        hide_served(&record.object, &mut update);
+        self.store.update(update)
     }
 
     /// Changes the status of a copy that is about to be stored, if its successor overtook it. Returns whether it did.
@@ -133,4 +137,9 @@ impl Withdrawals {
         arrival.standing = ObjectStatus::Withdrawn;
         Ok(true)
     }
+}
+
+fn hide_served(copy: &ObjectRef, update: &mut WithdrawalBatch) {
+    update.standings.push((*copy, ObjectStatus::Withdrawn));
+    update.cursors.push((superseded::hidden_key(copy), Some(Vec::new())));
 }

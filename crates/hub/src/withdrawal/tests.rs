@@ -2,6 +2,7 @@
 
 mod derived;
 mod restored;
+mod superseded;
 
 use cresset_interop::Formats;
 use cresset_network::Receipt;

@@ -378,6 +378,10 @@ fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<Stri
     warnings.extend(object.quality.guarded.iter().map(|guarded| {
         format!("{} is {}: it is shared as context, but left out of block lists", guarded.value, guarded.reason)
     }));
+    if !object.superseded_at.is_empty() {
+        let hubs = object.superseded_at.join(", ");
+        warnings.push(format!("{hubs} will stop serving the earlier versions, even without this one"));
+    }
     warnings.extend(object.earlier.iter().map(|earlier| earlier.summary(object)));
     warnings
 }

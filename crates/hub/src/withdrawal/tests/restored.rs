@@ -14,12 +14,12 @@ use crate::startup::fixture::TestHub;
 use crate::state::journal;
 use crate::withdrawal::Class;
 
-fn back_up(hub: &TestHub) {
+pub(super) fn back_up(hub: &TestHub) {
     hub.services.log.store.snapshot_to(&hub.config.data_dir.join("backup")).unwrap();
 }
 
 /// Restores the backup and resets the fence, as if nothing had been signed since, so that the hub starts without a peer.
-async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub {
+pub(super) async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub {
     let config = hub.config.clone();
     let fences = |directory: &Path| {
         let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
@@ -67,7 +67,9 @@ async fn a_withdrawal_that_no_peer_has_seen_is_applied_and_logged_again() {
     tokio::time::timeout(Duration::from_secs(120), registered).await.unwrap();
     assert_eq!(withdrawals.recall(&id(1)).unwrap().unwrap().reason, "a mistake");
     let entries = log.store.logs.entries(&log.id, 0..u64::MAX).unwrap();
-    assert_eq!(entries.iter().filter(|entry| entry.leaf.flags.withdraw.is_some()).count(), 2);
+    for class in [Class::LegalOrder, Class::SourceProtection] {
+        assert_eq!(entries.iter().filter(|entry| entry.leaf.flags.withdraw == Some(class)).count(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -156,6 +156,11 @@ fn consequences(object: &PublishedObject) -> String {
     }
     lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
     lines.extend(object.inputs.map(|count| format!("Derived from {}.", counted(count, "object"))));
+    if !object.superseded_at.is_empty() {
+        let stop = if object.release.is_some() { "will stop" } else { "would stop" };
+        let hubs = object.superseded_at.join(", ");
+        lines.push(format!("It restricts earlier versions: {hubs} {stop} serving them on reading this hub's log."));
+    }
     lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.summary(object))));
     lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
 }
@@ -349,6 +354,7 @@ mod tests {
             overridden: None,
             not_released: None,
             earlier: Vec::new(),
+            superseded_at: Vec::new(),
             affected: Vec::new(),
             inputs: None,
             feed: None,
