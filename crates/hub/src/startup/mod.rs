@@ -200,7 +200,7 @@ impl HubServices {
         publisher.suppressions.load()?;
         erasures::apply(log)?;
         let unapplied = recalls.hide_unapplied()?;
-        recalls.hide_superseded()?;
+        recalls.hide_superseded();
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
         store.after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;

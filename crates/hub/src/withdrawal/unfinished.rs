@@ -1,4 +1,4 @@
-//! Completes the supersessions in the journal whose leaves a restore has lost, or that did not fit into one append.
+//! Completes the supersessions that a restore has undone, an earlier release has left out, or one append could not hold.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use crate::catalog::superseded::SupersededScope;
 use crate::error::ServiceError;
 use crate::log::supersession;
 use crate::publish::restriction::{leaves_for, unlogged_views};
+use crate::review::{self, ReviewQueueCase};
 
 /// The pause while the local log is being recovered, or cannot be signed.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
@@ -31,8 +32,31 @@ pub(crate) async fn finish_supersessions(service: Arc<Withdrawals>) {
 }
 
 impl Withdrawals {
-    /// Hides the local versions whose successor a restore has lost. It needs no peer, and runs before anything is served.
-    pub(crate) fn hide_superseded(&self) -> Result<(), StoreError> {
+    /// Hides what a restore or an earlier release has left in service. It needs no peer, and runs before anything is served.
+    pub(crate) fn hide_superseded(&self) {
+        // A hub must start on a full disk.
+        for result in [self.hide_journaled(), self.hide_before_held()] {
+            if let Err(error) = result {
+                tracing::error!(%error, "superseded versions cannot be hidden; free some disk space and restart");
+            }
+        }
+    }
+
+    /// Releases up to 0.4.0 went on serving the predecessors of a version that waits for review.
+    fn hide_before_held(&self) -> Result<(), StoreError> {
+        for (_, case) in review::cases(&self.review)? {
+            let ReviewQueueCase::Received(held) = case else { continue };
+            if self.store.catalog.current(&held.object.uuid)?.live().is_some()
+                && let Some(record) = self.store.objects.object(&held.object)?
+                && let Ok(marking) = minicbor::decode(&record.marking)
+            {
+                self.hide_predecessors(&held.object, &marking)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn hide_journaled(&self) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         for scope in SupersededScope::unfinished(&self.store, &self.log.id)? {
             self.hide_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
@@ -72,7 +96,10 @@ impl Withdrawals {
             }
         }
 
-        self.store.cursors.change_cursors([scope.logged_row(&self.log.id)])?;
+        let mut update = WithdrawalBatch::default();
+        self.hide_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
+        update.cursors.push(scope.logged_row(&self.log.id));
+        self.store.update(update)?;
         Ok(true)
     }
 }
