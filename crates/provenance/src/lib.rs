@@ -53,6 +53,7 @@ mod migration;
 mod open;
 mod prefetch;
 mod progress;
+mod rebuilt;
 mod record;
 mod rot;
 mod schema;

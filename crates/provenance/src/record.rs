@@ -110,6 +110,14 @@ pub struct ObjectRecord {
     pub retain_until: Option<UnixSeconds>,
 }
 
+impl ObjectRecord {
+    /// Whether this hub published the version, and a restore brought back only the record of that. It is not withdrawn, so other
+    /// hubs may hold it. Neither it nor an earlier version is served here.
+    pub fn is_content_lost(&self) -> bool {
+        self.standing == ObjectStatus::Own && self.data_key.is_none()
+    }
+}
+
 /// Two fields of an [`ObjectRecord`], for passes over the whole store. Decoding skips the others.
 #[derive(Decode)]
 #[cbor(map)]

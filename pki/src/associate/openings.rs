@@ -122,10 +122,10 @@ impl AuditBundleDirectory {
             let number = file.path.rsplit('/').next().and_then(|name| name.parse().ok());
             let Some(index) = number.map(LeafIndex) else { continue };
             let Some(leaf) = self.leaf(log, index)? else { continue };
-            match self.open_backup(log, &leaf, &self.read(&file.path)?, pair) {
+            match self.open_backup(log, index, &leaf, &self.read(&file.path)?, pair) {
                 Some((slot, backup)) => {
                     opened.backups += 1;
-                    opened.leaves.entry(index.0).or_insert(BackedUpLeaf { index, opening: slot, audit: None });
+                    opened.leaves.entry(index.0).or_insert(slot);
                     opened.leaves.extend(backup.leaves.into_iter().map(|leaf| (leaf.index.0, leaf)));
                 }
                 None => opened.closed += 1,
@@ -137,15 +137,19 @@ impl AuditBundleDirectory {
     fn open_backup(
         &self,
         log: &LogId,
+        index: LeafIndex,
         leaf: &Leaf,
         kept: &[u8],
         pair: &EncryptionKeyPair,
-    ) -> Option<(Opening, Backup)> {
+    ) -> Option<(BackedUpLeaf, Backup)> {
         let (length, rest) = kept.split_first_chunk::<2>()?;
         let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
         let header = EnvelopeHeader::from_wire(wire, &self.manifest.consortium, log).ok()?;
         let opened = open_direct(&header, leaf, Cursor::new(body), StanzaChoice::Search, pair).ok()?;
-        Some((opened.opening, Backup::from_payload(&opened.payload.into_vec().ok()?).ok()?))
+
+        let payload = opened.payload.into_vec().ok()?;
+        let audit = Backup::slot_audit(&payload, &opened.opening);
+        Some((BackedUpLeaf { index, opening: opened.opening, audit }, Backup::from_payload(&payload).ok()?))
     }
 
     /// Writes the bundle that the owner of `log` would export: with that hub's private records, and without the exporting hub's.

@@ -76,7 +76,7 @@ impl Catalog {
     }
 
     /// Rebuilds the catalog entry of a stored version. Returns `false` if the version is unreadable.
-    pub(super) fn reindex(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
+    pub(crate) fn reindex(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(false) };
         let verified = stored_view::recorded(self, &record.object);
         let indexed = self.index_units(identity_of(record), view.units())?;

@@ -5,18 +5,31 @@ mod register;
 mod seniority;
 mod stix;
 
+use std::collections::BTreeSet;
+
 use cresset_policy::ReleaseAudit;
-use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
 
-use super::{Catalog, history};
+use super::{Catalog, history, recovered};
 
 pub(crate) use imported::{ImportRecord, returnable_row};
 pub(crate) use register::Claimant;
 pub use register::{Owner, source_organisation};
 pub use seniority::OwnershipResolver;
 pub use stix::{ReplacedContent, content_hash, is_owned};
+
+/// The root in the record of a lost version that went to nobody. Only views state a root.
+pub(crate) const UNKNOWN_ROOT: ObjectRoot = ObjectRoot([0; 32]);
+
+/// Who was given a local copy.
+pub(crate) enum Recipients {
+    /// The decision tables of its release and of its history releases.
+    Recorded(Vec<ReleaseAudit>),
+    /// The record of its release is lost. These hubs may have all of the copy, and others may have more of the version.
+    Unknown(BTreeSet<HubId>),
+}
 
 /// The versions that establish ownership. Held and dropped ones are excluded, or a third party's copy could lock the owner out.
 pub fn accepted_versions(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
@@ -29,8 +42,8 @@ pub fn accepted_versions(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectR
 pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut versions = accepted_versions(&catalog.store, uuid)?;
     versions.retain(|record| record.origin == catalog.me);
-    // Callers read the last copy of a version, so that must not be a partial view that a restore fetched back from a peer.
-    versions.sort_by_key(|record| (record.object.version, record.header.is_none()));
+    // Callers read the last copy of a version, so that must not be one that a restore left without content or recipients.
+    versions.sort_by_key(|record| (record.object.version, !record.is_content_lost(), record.header.is_none()));
     Ok(versions)
 }
 
@@ -41,7 +54,11 @@ pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
 
 /// The record of which hub got which parts of a local object, from its RELEASE log entry. `None` if it is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
-    let audit = catalog.store.logs.audit_part(&record.object.log, record.object.index)?;
+    table_at(catalog, &record.object)
+}
+
+pub(super) fn table_at(catalog: &Catalog, release: &ObjectRef) -> Result<Option<ReleaseAudit>, StoreError> {
+    let audit = catalog.store.logs.audit_part(&release.log, release.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }
 
@@ -49,6 +66,55 @@ pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<
 pub(crate) fn release_tables(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<ReleaseAudit>, StoreError> {
     let later = history::releases(&catalog.store, record)?;
     std::iter::once(record).chain(&later).filter_map(|release| release_table(catalog, release).transpose()).collect()
+}
+
+/// Who was given a local copy. Restrictions ask this, so that a lost record never reads as "nobody".
+pub(crate) fn recipients(catalog: &Catalog, record: &ObjectRecord) -> Result<Recipients, StoreError> {
+    let mut tables = Vec::new();
+    for release in history::releases(&catalog.store, record)? {
+        tables.extend(release_table(catalog, &release)?);
+    }
+    if let Some(first) = release_table(catalog, record)? {
+        tables.insert(0, first);
+        return Ok(Recipients::Recorded(tables));
+    }
+
+    let mut hubs = possible_holders(catalog, record)?;
+    hubs.extend(tables.iter().flat_map(|table| table.groups_of_recipients().into_values().flatten()));
+    Ok(Recipients::Unknown(hubs))
+}
+
+/// The other hubs that have the key of a view that a peer gave back.
+pub(super) fn possible_holders(catalog: &Catalog, view: &ObjectRecord) -> Result<BTreeSet<HubId>, StoreError> {
+    let mut hubs = recovered::audience(&catalog.store, &view.object)?;
+    hubs.remove(&catalog.me);
+    Ok(hubs)
+}
+
+/// Whether any of these copies is a local one that is not withdrawn, and whose release may have had views that this hub cannot name.
+pub(crate) fn has_unknown_recipients(catalog: &Catalog, copies: &[ObjectRecord]) -> Result<bool, StoreError> {
+    for copy in copies.iter().filter(|copy| copy.standing == ObjectStatus::Own && copy.header.is_some()) {
+        if !history::is_recovered_view(&catalog.store, copy)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether a local copy has every unit of its decision table. After a restore it has only what other hubs gave back.
+pub(crate) fn has_all_units(record: &ObjectRecord, table: &ReleaseAudit) -> bool {
+    record.units >= table.units.iter().map(|run| u64::from(run.count)).sum::<u64>()
+}
+
+/// Whether a local copy is at its RELEASE leaf, and no view from another hub could add to it.
+pub(crate) fn is_complete_copy(catalog: &Catalog, record: &ObjectRecord) -> Result<bool, StoreError> {
+    if record.header.is_some() {
+        return Ok(false);
+    }
+    if record.standing != ObjectStatus::Own {
+        return Ok(true);
+    }
+    Ok(release_table(catalog, record)?.is_none_or(|table| has_all_units(record, &table)))
 }
 
 /// Whether a local copy was stored without being released to any other hub.

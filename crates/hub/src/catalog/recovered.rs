@@ -1,34 +1,17 @@
-//! Finds the recipients of a local version that was recovered from another hub after a restore.
+//! Finds the recipients of a view that another hub gave back after a restore, if the record of its release is lost.
 
 use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, KeyGrantShare};
 use cresset_protocol::ids::{HubId, LeafIndex};
-use cresset_protocol::limits::HUBS_MAX;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::private::ReleaseShare;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{Store, StoreError};
 
 use super::lineage;
 
 const ENTRIES_PER_READ: u64 = 1_024;
-/// Maximum log entries after a RELEASE entry that belong to it: one redacted view and one key grant per hub.
-const RELEASE_LEAVES_MAX: u64 = 2 * HUBS_MAX as u64;
-
-/// Points a copy that was fetched back from a peer at its RELEASE log entry. `None` if that entry's private part is still lost.
-pub(crate) fn at_release(store: &Store, record: &ObjectRecord) -> Result<Option<ObjectRecord>, StoreError> {
-    let ObjectRef { uuid, version, log, index: view } = record.object;
-    for index in (view.0.saturating_sub(RELEASE_LEAVES_MAX)..view.0).rev().map(LeafIndex) {
-        let Some(opening) = store.logs.opening(&log, index)? else { break };
-        if let Ok(release) = ReleaseShare::decode(&opening.share) {
-            let moved = ObjectRecord { object: ObjectRef { index, ..record.object }, header: None, ..record.clone() };
-            return Ok(((release.uuid, release.version) == (uuid, version)).then_some(moved));
-        }
-    }
-    Ok(None)
-}
 
 /// The hubs that have the key of a recovered view, including this one. Empty if the grant of that key is lost.
 pub(super) fn audience(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>, StoreError> {

@@ -10,11 +10,11 @@ use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use minicbor::{Decode, Encode};
 
-use super::ownership::release_table;
-use super::{Catalog, history, recovered};
+use super::ownership::{possible_holders, table_at};
+use super::{Catalog, history};
 
 /// A per-recipient view of a released object, identified by the log leaf that WITHDRAW and ERASE entries refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -52,49 +52,71 @@ impl Catalog {
     pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
         let mut seen = BTreeSet::new();
+
+        // Releases first: they know more about a view than a copy that is left at the view's leaf.
+        let mut records = Vec::from_iter(records);
+        records.sort_by_key(|record| (record.object.version, record.header.is_some()));
         for record in records {
-            let release = if record.header.is_some() { recovered::at_release(&self.store, record)? } else { None };
-            let first = self.views_of_release(release.as_ref().unwrap_or(record))?;
-            views.extend(first.into_iter().chain(self.history_views(record)?).filter(|view| seen.insert(view.leaf)));
+            views.extend(self.views_of(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
         }
         Ok(views)
     }
 
     /// The views of a local copy, including those that new members got as history.
     pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
-        Ok([self.views_of_release(record)?, self.history_views(record)?].concat())
+        let mut views = match record.header {
+            None => self.views_of_release(&record.object)?,
+            Some(_) => vec![self.view_without_release(record)?],
+        };
+        views.extend(self.history_views(record)?);
+        Ok(views)
     }
 
     pub(crate) fn history_views(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
         for release in history::releases(&self.store, record)? {
-            views.extend(self.views_of_release(&release)?);
+            views.extend(self.views_of_release(&release.object)?);
         }
         Ok(views)
     }
 
-    /// The views of one release. A copy is stored at its RELEASE leaf or, if recovered from another hub, at its view's leaf.
-    fn views_of_release(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
-        let log = record.object.log;
-        let at = record.object.index;
-        // History has no direct views that could be missing.
-        let is_release_lost = record.header.is_some() && !history::is_recovered_view(&self.store, record)?;
+    /// The view that a peer gave back, which is all that is known of a release whose record is lost.
+    fn view_without_release(&self, copy: &ObjectRecord) -> Result<ReleasedView, StoreError> {
+        let ObjectRef { version, log, index, .. } = copy.object;
+        let leaf = self.store.logs.entry(&log, index)?.leaf;
+
+        Ok(ReleasedView {
+            leaf: LeafRef { log, index, leaf: leaf.hash() },
+            version,
+            is_direct: false,
+            hubs: possible_holders(self, copy)?,
+            envelope: copy.header,
+            // History has no direct views that could be missing.
+            is_release_lost: !history::is_recovered_view(&self.store, copy)?,
+        })
+    }
+
+    /// The views of the release at a leaf, or that leaf itself if it has none.
+    pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
+        let log = object.log;
+        let at = object.index;
+        let release = self.store.logs.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+        let is_release_lost = release.is_none();
+
         let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
-            version: record.object.version,
+            version: object.version,
             is_direct: leaf.kind != LeafKind::Publish,
             hubs: hubs.into_iter().collect(),
-            envelope: (index != at || record.header.is_some()).then_some(HeaderDigest(leaf.binding.0)),
+            envelope: (index != at).then_some(HeaderDigest(leaf.binding.0)),
             is_release_lost,
         };
-        let release = self.store.logs.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let count = release.map_or(0, |release| u64::from(release.views));
         if count == 0 {
-            let hubs = recovered::audience(&self.store, &record.object)?.into_iter().filter(|hub| *hub != self.me);
-            return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, hubs.collect())]);
+            return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, Vec::new())]);
         }
         // In the log, the per-recipient views follow the RELEASE entry, sorted by recipients. A key grant may precede each.
-        let table = release_table(self, record)?;
+        let table = table_at(self, object)?;
         let mut recipients: Vec<_> =
             table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();
         recipients.sort();

@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use crate::catalog::ownership::{own_versions, release_table};
-use crate::catalog::{Catalog, history, recovered};
+use crate::catalog::{Catalog, history};
 use crate::publish::backfill::HistoryCandidate;
 
 /// Selects the versions that one grant covers.
@@ -49,17 +49,15 @@ impl Selector<'_> {
         copies.retain(|other| other.object.version >= copy.object.version);
         let is_current =
             |it: &ObjectRecord| it.object.version == copy.object.version && it.standing == ObjectStatus::Own;
-        if !copies.iter().all(is_current) || catalog.is_imported(&copy.object.uuid)? {
+        if !copies.iter().all(is_current) || copy.is_content_lost() || catalog.is_imported(&copy.object.uuid)? {
             return Ok(None);
         }
         let mut tables = Vec::new();
         let mut newest = None;
         for other in &copies {
-            let moved = if other.header.is_some() { recovered::at_release(&catalog.store, other)? } else { None };
-            let release = moved.as_ref().unwrap_or(other);
-            if let Some(table) = release_table(catalog, release)? {
+            if let Some(table) = release_table(catalog, other)? {
                 if self.covers(&table) {
-                    newest = (other.object == copy.object).then(|| (release.object, table.clone()));
+                    newest = (other.object == copy.object).then(|| (other.object, table.clone()));
                 }
                 tables.push(table);
             }

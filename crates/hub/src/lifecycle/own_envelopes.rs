@@ -16,6 +16,7 @@ use cresset_provenance::{Store, StoreError};
 
 use super::LifecycleService;
 use crate::ingest::{self, ArrivalRoute, ReceivedBody, ReceivedEnvelope};
+use crate::log::rebuild_queue;
 use crate::log::status::RecoveredEnvelopeCounts;
 use crate::sync::envelopes::fetch_envelope;
 
@@ -113,6 +114,8 @@ async fn pass(
         }
         at += entries.len() as u64;
     }
+    cresset_tasks::block_in_place(|| rebuild_queue::push(&lifecycle.log, &lifecycle.log.id, leaves.clone()))?;
+
     let others_may_have_it =
         lifecycle.membership.snapshot().active().iter().any(|hub| hub.id != lifecycle.me && !asked.contains(&hub.id));
     let next = missing.first().filter(|_| others_may_have_it).map_or(leaves.end, |index| index.0);

@@ -7,14 +7,19 @@ use std::time::Duration;
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::envelope::{StanzaChoice, open_direct};
 use cresset_network::{EnvelopeRange, RequestError};
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
-use cresset_protocol::limits::{DELIVERY_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX};
+use cresset_protocol::limits::{
+    DELIVERY_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX, SHARE_BYTES_MAX,
+};
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::slot::SlotShare;
 use cresset_provenance::StoreError;
 use serde::Serialize;
 
-use super::{LifecycleService, own_envelopes};
+use super::{LifecycleService, losses, own_envelopes, rebuild};
+use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
 use crate::log::{erasures, opening_backup};
 use crate::policy::PolicyError;
@@ -73,10 +78,20 @@ pub async fn run(
             None => tokio::time::sleep(LOOK_PERIOD).await,
         }
     };
+    // A version must not count as lost while its patch is being expanded.
+    while has_untried_patch(lifecycle)? {
+        tokio::time::sleep(LOOK_PERIOD).await;
+    }
+
     say("looking for backups of private openings");
     let openings = openings(lifecycle, recovery).await?;
+
+    say("rebuilding the records of what was published");
+    cresset_tasks::block_in_place(|| rebuild::everything(lifecycle))?;
+
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-    let mut warnings = Vec::new();
+    let mut warnings = cresset_tasks::block_in_place(|| losses::warnings(&lifecycle.publisher.catalog))?;
+    warnings.extend(lost_statements(lifecycle)?);
     if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy.fault() {
         warnings.push(format!(
             "the national policy {digest} is lost. Until you adopt it again, the hub releases nothing, and accounts read under the \
@@ -84,6 +99,38 @@ pub async fn run(
         ));
     }
     Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
+}
+
+fn has_untried_patch(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
+    let waiting = WaitingPatch::of_log(&lifecycle.store, &lifecycle.log.id, 0, usize::MAX)?;
+    Ok(waiting.iter().any(|patch| patch.failure.is_none()))
+}
+
+/// The warning about time slots that are back without their statements. Backups of releases up to 0.4.0 lack those of the last one.
+fn lost_statements(lifecycle: &LifecycleService) -> Result<Option<String>, StoreError> {
+    let logs = &lifecycle.store.logs;
+    let log = &lifecycle.log.id;
+
+    let mut slots = Vec::new();
+    for_each_leaf(lifecycle, |index, leaf| {
+        if leaf.kind == LeafKind::Private
+            && let Some(opening) = logs.opening(log, index)?
+            && codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX).is_ok()
+            && logs.audit_part(log, index)?.is_none()
+        {
+            slots.push(index.to_string());
+        }
+        Ok(())
+    })?;
+    if slots.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "no backup has the statements of the time slots at these leaves: {}. An audit that covers them is INCOMPLETE, so give \
+         this output to your auditor",
+        slots.join(", ")
+    )))
 }
 
 /// A PRIVATE leaf that may refer to a backup. Only the hubs that store the backup can tell.
@@ -187,7 +234,8 @@ async fn take(
             _ => tracing::warn!(index = %leaf.index, "a commitment opening in a backup does not match its log entry"),
         }
     }
-    leaves.push(BackedUpLeaf { index: candidate.index, opening, audit: None });
+    let audit = Backup::slot_audit(&payload, &opening);
+    leaves.push(BackedUpLeaf { index: candidate.index, opening, audit });
     lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;
     Ok(true)
 }

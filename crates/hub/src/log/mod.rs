@@ -11,6 +11,7 @@ pub(crate) mod outbox;
 mod private;
 pub mod proofs;
 pub mod read_only;
+pub(crate) mod rebuild_queue;
 pub mod records;
 pub mod relay;
 mod signing_status;

@@ -6,12 +6,12 @@ use cresset_protocol::envelope::{Addressing, EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, TreeSize};
 use cresset_protocol::limits::{ASSOCIATES_MAX, BACKUP_BYTES_MAX, BACKUP_LEAVES_MAX, HEADER_BYTES_MAX};
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup, BackupError, keepers};
-use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
 use super::audiences::roster_terms;
+use super::records::BlindedRecord;
 use super::{LocalLog, mark, set_mark};
 
 /// Cursor with the log size up to which openings are backed up.
@@ -34,15 +34,18 @@ pub struct NextLogBackup {
 }
 
 /// Encrypts the private commitment openings since the last backup to the recovery key and the roster's auditors. `slot` is the
-/// opening of the time-slot leaf that will carry the backup.
-pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextLogBackup, LogBackupError> {
+/// record of the time-slot leaf that will carry the backup.
+pub fn next(local: &LocalLog, slot: &BlindedRecord) -> Result<NextLogBackup, LogBackupError> {
     let snapshot = local.membership.snapshot();
     let own = snapshot.roster.hub(&local.me).ok_or(LogBackupError::NotListed)?;
     let (backup, more) = collect(local)?;
-    let payload = backup.to_payload(slot.share.len())?;
+
+    // Statements that do not fit here are only in the next backup.
+    let share_bytes = slot.opening.share.len();
+    let payload = backup.to_payload_with_slot(share_bytes, &slot.audit).or_else(|_| backup.to_payload(share_bytes))?;
 
     // The hubs that keep it return it only to this hub.
-    let draft = local.maker(false).draft(RelayScope::Nobody, slot, &payload);
+    let draft = local.maker(false).draft(RelayScope::Nobody, &slot.opening, &payload);
 
     // The recovery key has no periods.
     let roster = roster_terms(&snapshot, KeyPeriod(0));

@@ -12,6 +12,8 @@ use super::LocalLog;
 /// The next try of a permanently refused delivery. It stays visible, and is retried only when its recipient reconnects.
 pub(crate) const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 
+/// Key prefix for the headers of delivered views, by digest. Their leaves do not carry them.
+const DELIVERED: &str = "outbox/delivered/";
 const ENTRIES_PER_PAGE: usize = 64;
 
 /// Which entries for one hub carry objects. An absent hub that keeps our backups gains 144 others a day, which are read only once.
@@ -23,6 +25,13 @@ pub(crate) struct OutboxIndex {
 }
 
 impl OutboxIndex {
+    /// Adds a repeated delivery of an object, whose number does not ascend with the log.
+    pub(crate) fn note_repeated(&mut self, number: QueueNumber) {
+        if number.0 < self.next {
+            self.with_object.push(number.0);
+        }
+    }
+
     /// The hub's unacknowledged deliveries of objects.
     pub(crate) fn objects(&mut self, local: &LocalLog, hub: &HubId) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
         let queues = &local.store.queues;
@@ -49,6 +58,22 @@ impl OutboxIndex {
         *self = Self { next, with_object };
         Ok(objects)
     }
+}
+
+/// Drops an acknowledged delivery. The header of a view is kept, so that the view can be delivered again.
+pub(crate) fn finish(local: &LocalLog, number: QueueNumber, delivery: &Delivery) -> Result<(), StoreError> {
+    if object_of(local, delivery)?.is_some()
+        && let Some(index) = delivery.index
+        && let Some((_, _, digest)) = find_leaf(local, index, &delivery.body)
+    {
+        local.store.cursors.set_cursor(&format!("{DELIVERED}{digest}"), &delivery.body)?;
+    }
+    local.store.queues.finish_delivery(&delivery.to, number)
+}
+
+/// The header of a direct view. `None` if a release up to 0.4.0 delivered it, or a restore lost it.
+pub(crate) fn delivered_header(local: &LocalLog, digest: &HeaderDigest) -> Result<Option<Vec<u8>>, StoreError> {
+    local.store.cursors.cursor(&format!("{DELIVERED}{digest}"))
 }
 
 /// The leaf that binds a header: in the log that this hub writes, or in a generation before.

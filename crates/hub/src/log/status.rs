@@ -60,6 +60,10 @@ pub struct LogState {
     pub envelopes: Notify,
     /// The result of the last such fetch.
     pub(crate) found: Mutex<Option<RecoveredEnvelopeCounts>>,
+    /// Notified when leaves are added to the queue for rebuilding.
+    pub(crate) rebuild_queued: Notify,
+    /// Held while that queue is changed or worked off.
+    pub(crate) rebuilding: Mutex<()>,
     /// A pending approval to override the start-up check.
     pub operators: TwoPersonRule,
     /// A pending approval of a roster that lacks the old quorum.

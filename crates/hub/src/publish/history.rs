@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 
 use cresset_interop::ParsedObject;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
-use cresset_policy::Overrides;
+use cresset_policy::detectors::stated_kind_in;
 use cresset_policy::release::ReleaseAudit;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use cresset_protocol::object::cti::CtiObject;
+use cresset_policy::{Addressing, Overrides};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{PublishError, Publisher};
+use crate::catalog::ownership::{Recipients, recipients};
 use crate::catalog::views::in_planned_order;
 use crate::catalog::{history, stored_view};
 use crate::error::ServiceError;
@@ -46,7 +48,7 @@ impl PublishedVersion {
     ) -> Result<(ObjectRecord, Vec<ReleaseRecord>), ServiceError> {
         let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
         let mut copies = Vec::from_iter(service.store.catalog.object_records(uuid)?.into_iter().filter(own));
-        copies.sort_by_key(|copy| Reverse((copy.object.version, copy.header.is_none(), copy.object.index)));
+        copies.sort_by_key(|copy| Reverse((copy.object.version, copy.units, copy.header.is_none(), copy.object.index)));
         let newest = copies.first().cloned().ok_or_else(|| {
             ServiceError::not_found("an object of this hub with that UUID")
                 .hint("name the document itself if it is not published yet")
@@ -63,6 +65,10 @@ impl PublishedVersion {
     /// Loads the newest version and its release decisions.
     pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
         let (newest, releases) = Self::find_releases(service, uuid)?;
+        if newest.is_content_lost() {
+            let lost = ServiceError::not_found_text("the content of its newest version was lost in a restore");
+            return Err(lost.hint("publish the file again"));
+        }
         let view = stored_view::open(&service.catalog, &newest.object)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
         let incomplete = || ServiceError::integrity("the stored object is incomplete");
@@ -74,20 +80,39 @@ impl PublishedVersion {
 
     /// The object with its released markings, and its last addressing.
     pub fn again(&self) -> Result<(ParsedObject, PublishParameters), ServiceError> {
-        let (newest, container) = self.releases.first().zip(self.units.first()).ok_or_else(no_record)?;
-        let imported = || PublishError::Imported { uuid: newest.table.object.hyphenated() };
+        let ReleaseRecord { table, overrides, .. } = self.releases.first().ok_or_else(no_record)?;
+        let parsed = self.parsed(table.object, table.version, table.situation.object.kind)?;
+        Ok((parsed, PublishParameters::of(table, *overrides)))
+    }
+
+    /// [`Self::again`] if the addressing is lost: only for hubs that have all of the version, so that nobody gets more than before.
+    fn for_holders(
+        &self,
+        service: &Publisher,
+        copy: &ObjectRef,
+        hubs: BTreeSet<HubId>,
+    ) -> Result<(ParsedObject, PublishParameters), ServiceError> {
+        let kind = stated_kind_in(service.catalog.formats.schema(&self.media_type), &self.units);
+        let addressing = Addressing { to: hubs, only: true, ..Addressing::default() };
+        let parameters = PublishParameters { addressing, ..PublishParameters::default() };
+        Ok((self.parsed(copy.uuid, copy.version, kind)?, parameters))
+    }
+
+    fn parsed(&self, uuid: ObjectUuid, version: ObjectVersion, kind: ObjectKind) -> Result<ParsedObject, ServiceError> {
+        let container = self.units.first().ok_or_else(no_record)?;
+        let imported = || PublishError::Imported { uuid: uuid.hyphenated() };
         let object = CtiObject {
-            uuid: newest.table.object,
-            version: newest.table.version,
+            uuid,
+            version,
             media_type: self.media_type.clone(),
-            kind: newest.table.situation.object.kind,
+            kind,
             // Unlabelled units keep the default that they were given.
             source: None,
             marking: container.marking.clone(),
             units: self.units.clone(),
             native_digest: self.native_digest.ok_or_else(imported)?,
         };
-        Ok((ParsedObject { object, warnings: Vec::new() }, PublishParameters::of(&newest.table, newest.overrides)))
+        Ok(ParsedObject { object, warnings: Vec::new() })
     }
 }
 
@@ -124,11 +149,16 @@ impl ReleaseRecord {
 
 /// The current version with its released markings, and a request addressed to the recipients of all its releases.
 pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishParameters), ServiceError> {
-    if service.catalog.current(uuid)?.live().is_none() {
+    let Some(record) = service.catalog.current(uuid)?.live() else {
         return Err(ServiceError::usage("the object is withdrawn"));
-    }
+    };
     let published = PublishedVersion::find(service, uuid)?;
-    let (parsed, PublishParameters { mut addressing, urgent, .. }) = published.again()?;
+    let (parsed, PublishParameters { mut addressing, urgent, .. }) = match recipients(&service.catalog, &record)? {
+        Recipients::Unknown(hubs) if published.releases.is_empty() => {
+            published.for_holders(service, &record.object, hubs)?
+        }
+        _ => published.again()?,
+    };
     for release in &published.releases {
         addressing.to.extend(&release.table.named);
         addressing.groups.extend(&release.table.situation.addressed_groups);

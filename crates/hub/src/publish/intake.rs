@@ -3,7 +3,6 @@
 
 use std::cell::{Cell, RefCell};
 
-use cresset_crypto::random_bytes;
 use cresset_interop::feed::{Edition, ListDocument, is_imported_edition};
 use cresset_interop::intake::{
     Amendment, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel, decode,
@@ -18,7 +17,6 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
-use parking_lot::Mutex;
 
 use super::numbering::{numbered, numbered_key};
 use super::{PublishError, Publisher, related};
@@ -236,14 +234,12 @@ pub(super) fn feed_key(feed: &ObjectUuid) -> String {
     format!("intake/feed/{}", feed.hyphenated())
 }
 
-/// The secret that UUIDs are derived with. It is in the database, so a restored hub derives the same ones.
+/// The secret that UUIDs are derived with. Releases up to 0.4.0 stored a random one, which stays in use.
 fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
-    static FIRST_USE: Mutex<()> = Mutex::new(());
-    let _only_one = FIRST_USE.lock();
     if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }
-    let secret: [u8; 32] = random_bytes()?;
+    let secret = service.secrets.for_uuids();
     service.store.cursors.set_cursor(SECRET_KEY, &secret)?;
     Ok(secret)
 }

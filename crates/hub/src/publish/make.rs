@@ -34,8 +34,8 @@ use super::imported::ForeignView;
 use super::limits::DELIVERY_BYTES_MAX;
 use super::patches::patch_for;
 use super::supersede::{SupersessionNotice, notice_key};
-use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
-use crate::catalog::ownership::accepted_versions;
+use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher, input_leaves};
+use crate::catalog::ownership::{UNKNOWN_ROOT, accepted_versions};
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::catalog::{ObjectIdentity, ObjectIndexData};
 use crate::log::audiences::{named_keys, roster_terms};
@@ -146,7 +146,7 @@ fn content_of<'p>(
         let seed = match planned.seed.clone() {
             Some(seed) => seed,
             None if has_versions => seed_of(service, object)?,
-            None => fresh_seed(service)?,
+            None => new_seed(service, object),
         };
         let tree = AttributeTree::build(object, seed)?;
         (tree.object_root(), ViewSource::Tree(Box::new(tree)))
@@ -185,7 +185,7 @@ fn leaves_of(
     let object = &planned.parsed.object;
     let strictest = object.strictest_marking();
     // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
-    let release = release_leaf(maker, snapshot, planned)?;
+    let release = release_leaf(service, maker, snapshot, planned)?;
     let release_commitment = release.entry.leaf.commitment;
     let mut leaves = vec![release];
     let mut granted = Vec::new();
@@ -314,6 +314,7 @@ fn direct_view(
 }
 
 fn release_leaf(
+    service: &Publisher,
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
     planned: &PlannedPublish,
@@ -327,6 +328,8 @@ fn release_leaf(
     }
     if let Some((history, _)) = planned.history.as_deref() {
         history.add_to_table(&mut audit)?;
+    } else {
+        input_leaves::add_to_table(service, planned, &mut audit)?;
     }
     let share = ReleaseShare {
         kind: KindTag,
@@ -393,7 +396,7 @@ fn own_object(
 fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
     let published = service.store.catalog.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
-    for record in published.iter().filter(is_it) {
+    for record in published.iter().filter(is_it).filter(|record| !record.is_content_lost()) {
         match stored_view::open(&service.catalog, &record.object) {
             Ok(view) => {
                 if let Some(seed) = view.and_then(|view| view.seed().cloned()) {
@@ -405,14 +408,14 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
             Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
         }
     }
-    fresh_seed(service)
+    Ok(new_seed(service, object))
 }
 
-/// The seed of a new version, for the best scheme that every hub reads.
-fn fresh_seed(service: &Publisher) -> Result<AttributeSeed, PublishError> {
-    let bytes = random_bytes()?;
+/// The seed of a version that is not stored, for the best scheme that every hub reads. If a restore has lost the version, the same
+/// document gets the root that its recipients know.
+fn new_seed(service: &Publisher, object: &CtiObject) -> AttributeSeed {
     let allows_tree = service.membership.snapshot().roster.body().allows_compact_views();
-    Ok(if allows_tree { AttributeSeed::tree(bytes) } else { AttributeSeed::new(bytes) })
+    if allows_tree { service.secrets.tree_seed(object) } else { service.secrets.flat_seed(object) }
 }
 
 /// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
@@ -436,7 +439,7 @@ fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(),
 fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
     let versions = service.store.catalog.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
-    match versions.iter().filter(is_it).any(|record| record.object_root != root) {
+    match versions.iter().filter(is_it).any(|record| ![root, UNKNOWN_ROOT].contains(&record.object_root)) {
         true => Err(PublishError::OtherContent { uuid: object.uuid.hyphenated(), version: object.version }),
         false => Ok(()),
     }

@@ -23,6 +23,7 @@ pub mod history;
 pub mod hold;
 mod holders;
 pub mod imported;
+mod input_leaves;
 pub mod intake;
 mod limits;
 mod make;
@@ -38,7 +39,9 @@ pub(crate) mod patches;
 mod planning;
 pub mod queued;
 mod reading;
+pub(crate) mod rebuild;
 pub(crate) mod redaction;
+mod redelivery;
 mod related;
 pub mod report;
 pub(crate) mod republish;
@@ -51,6 +54,7 @@ pub(crate) mod restriction;
 pub(crate) mod returning;
 pub(crate) mod revise;
 mod rounds;
+pub(crate) mod secrets;
 pub(crate) mod stored;
 pub mod submit;
 mod supersede;
@@ -184,6 +188,7 @@ pub struct Publisher {
     pub checks: QualityChecks,
     /// Values that must not be blocked.
     pub benign: Arc<BenignValueService>,
+    pub(crate) secrets: secrets::PublishSecrets,
     /// Publishes on hold.
     pub holds: HoldCoordinator,
     /// `[publish] unread_text`.

@@ -19,7 +19,6 @@ use super::planning::Planner;
 use super::stored::stored_object;
 use super::{PlannedPublish, PublishError, Publisher};
 use crate::catalog::ownership::{own_versions, release_table};
-use crate::catalog::recovered;
 use crate::catalog::views::ReleasedView;
 use crate::log::erasures::version_at;
 use crate::membership::MembershipSnapshot;
@@ -69,18 +68,24 @@ fn find_base(
 ) -> Result<Option<(PatchBase, Vec<u8>)>, PublishError> {
     let copies = own_versions(&service.catalog, &object.uuid)?;
     let Some((first, last)) = copies.first().zip(copies.last()) else { return Ok(None) };
-    let period = |time: UnixSeconds| time.0.saturating_sub(first.stored.0) / CHAIN_SECONDS;
-    // A copy with a header was fetched back after a restore, so its time is not that of its release.
-    let continues_chain = last.header.is_none()
-        && last.object.log == service.log.id
+    let born = released_at(service, first)?;
+    let period = |time: UnixSeconds| time.0.saturating_sub(born.0) / CHAIN_SECONDS;
+    let continues_chain = last.object.log == service.log.id
         && last.object.version < object.version
-        && period(last.stored) == period(service.log.now());
+        && period(released_at(service, last)?) == period(service.log.now());
     if !continues_chain {
         return Ok(None);
     }
     let Some(sent) = SentView::find(service, last, |view| view.hubs.iter().eq(hubs))? else { return Ok(None) };
     let base = PatchBase { version: last.object.version, index: sent.index };
     Ok(sent.payload(service)?.map(|payload| (base, payload)))
+}
+
+/// The time of a copy's leaf. The copy becomes visible just before that leaf does.
+fn released_at(service: &Publisher, copy: &ObjectRecord) -> Result<UnixSeconds, StoreError> {
+    let ObjectRef { log, index, .. } = copy.object;
+    let entry = service.store.logs.entries(&log, index.0..index.0 + 1)?.pop();
+    Ok(entry.map_or(copy.stored, |entry| entry.leaf.time))
 }
 
 /// The payload of the view at a leaf of this hub, if it went to `hub` and the policy in force would still release it there.
@@ -121,10 +126,8 @@ impl SentView {
             return Ok(None);
         }
         let catalog = &service.catalog;
-        let release = if copy.header.is_some() { recovered::at_release(&service.store, copy)? } else { None };
-        let release = release.as_ref().unwrap_or(copy);
-        let leaf = catalog.views_of(release)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
-        let Some((leaf, table)) = leaf.zip(release_table(catalog, release)?) else { return Ok(None) };
+        let leaf = catalog.views_of(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
+        let Some((leaf, table)) = leaf.zip(release_table(catalog, copy)?) else { return Ok(None) };
         if is_retracted(service, &leaf)? {
             return Ok(None);
         }

@@ -36,7 +36,7 @@ use crate::history::HistoryService;
 use crate::imports::ImportService;
 use crate::ingest::{self, IngestService};
 use crate::lifecycle::{
-    LifecycleService, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession,
+    LifecycleService, current_log, leaving, own_envelopes, pull, rebuild, renewal, repair, republish, succession,
 };
 use crate::log::audiences::{self, AudienceKeyManager};
 use crate::log::departure::DepartureState;
@@ -46,6 +46,7 @@ use crate::log::{LocalLog, erasures};
 use crate::membership::first_contact::FirstContactCheck;
 use crate::missed::MissedUpdateService;
 use crate::policy::{self, PolicyService};
+use crate::publish::secrets::PublishSecrets;
 use crate::publish::{Publisher, embargo, hold};
 use crate::retention::RetentionService;
 use crate::review::quality::QualityChecks;
@@ -199,6 +200,7 @@ impl HubServices {
         log.state.begin(log.now());
         publisher.suppressions.load()?;
         erasures::apply(log)?;
+        rebuild::at_start(lifecycle);
         let unapplied = recalls.hide_unapplied()?;
         recalls.hide_superseded();
         subjects.apply_ledger();
@@ -250,6 +252,7 @@ impl HubServices {
         tasks.restarting("whole views", on(publisher, whole_views::serve));
         tasks.restarting("contacts", on(sync, contacts::run));
         tasks.restarting("own envelopes", on(lifecycle, own_envelopes::run));
+        tasks.restarting("rebuilding", on(lifecycle, rebuild::run));
         tasks.restarting("republishing", on(lifecycle, republish::run));
         tasks.restarting("history", on(&services.history, HistoryService::run));
         tasks.restarting("missed updates", on(&services.missed, MissedUpdateService::run));
@@ -341,6 +344,7 @@ impl HubServices {
             checks,
             unread_text: config.publish.unread_text,
             retention_classes: config.publish.retention.clone(),
+            secrets: PublishSecrets::new(secret.secret_bytes()),
             holds: Default::default(),
             outbox_indexes: Default::default(),
             under_way: Default::default(),

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::Replicator;
 use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope};
 use crate::log::opening_backup;
-use crate::log::outbox::{NEVER, find_leaf};
+use crate::log::outbox::{self, NEVER, find_leaf};
 
 /// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
@@ -142,7 +142,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
     };
     let stored = match outcome {
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
-            sync.store.queues.finish_delivery(&to, number)
+            cresset_tasks::block_in_place(|| outbox::finish(&sync.log, number, &queued))
         }
         Err(RequestError::Refused(refusal @ (RequestRejection::Invalid | RequestRejection::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");

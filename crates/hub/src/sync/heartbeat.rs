@@ -188,7 +188,7 @@ impl HeartbeatWriter {
         let audit_bytes = audit.to_bytes();
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
         let record = record(codec::encode(&share), audit_bytes)?;
-        let backup = opening_backup::next(&self.sync.log, &record.opening)?;
+        let backup = opening_backup::next(&self.sync.log, &record)?;
         let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
         self.append(NewLeaf { statements: numbers, ..leaf })?;
         opening_backup::done(&self.sync.log, &backup)?;

@@ -23,6 +23,7 @@ use zeroize::Zeroizing;
 
 use super::Replicator;
 use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch};
+use crate::log::rebuild_queue;
 use crate::log::relay::owns;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -126,6 +127,8 @@ impl PatchExpander {
                     Ok(has_fetched) => {
                         fetched.extend(has_fetched.then_some(waiting.object.uuid));
                         advanced.insert(waiting.object.uuid);
+                        let index = waiting.object.index.0;
+                        block_in_place(|| rebuild_queue::push(&sync.log, log, index..index + 1))?;
                         block_in_place(|| waiting.remove(&sync.store))?;
                     }
                     Err(error) => block_in_place(|| record_failure(sync, waiting, &error))?,

@@ -94,8 +94,11 @@ impl Withdrawals {
         Ok(self.cases_of(uuid)?.pop().map(|case| case.class.0))
     }
 
-    /// The receipt that this hub gives the owner of a leaf.
+    /// The receipt that this hub gives the owner of a leaf. What is served counts first, whatever the case says.
     pub(crate) fn receipt(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
+        if self.serves_up_to(log, index)? {
+            return Ok(Receipt::Unaware);
+        }
         if let Some(case) = WithdrawalCase::get(&self.store, log, index)? {
             return self.state(&case);
         }

@@ -1,6 +1,7 @@
 //! Records local withdrawals in the [journal](crate::state::journal). A restored hub can then hide the objects without contacting a
 //! peer, and log again any withdrawal that was lost before it was signed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,6 +95,17 @@ impl Withdrawals {
             tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
         }
         Ok(names)
+    }
+
+    /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
+    pub(super) fn hide_journaled(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
+        for name in self.store.cursors.cursor_names(ORDER)? {
+            let stored = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))?;
+            if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {
+                self.hide_copies(&name)?;
+            }
+        }
+        Ok(())
     }
 
     fn hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {

@@ -46,6 +46,8 @@ pub struct BackedUpLeaf {
 /// Smallest plaintext of a backup's envelope.
 const PLAINTEXT_BYTES_MIN: usize = 4_096;
 const LENGTH_BYTES: usize = 4;
+/// The extension key of the slot leaf's own audit part.
+const SLOT_AUDIT_KEY: u32 = 1000;
 
 impl Backup {
     /// Encodes as u32 length || encoding || zeros, padded so that the envelope's plaintext length is a power of two. `share_bytes`
@@ -54,7 +56,40 @@ impl Backup {
     /// # Errors
     /// [`BackupError::TooLarge`].
     pub fn to_payload(&self, share_bytes: usize) -> Result<Vec<u8>, BackupError> {
-        let encoded = codec::encode(self);
+        self.padded(&codec::encode(self), share_bytes)
+    }
+
+    /// Like [`Backup::to_payload`], with the audit part of the slot leaf that carries the backup. Otherwise only the next backup has
+    /// that part, so a lost disk takes the last slot's statements with it. Earlier releases ignore it.
+    ///
+    /// # Errors
+    /// [`BackupError::TooLarge`].
+    pub fn to_payload_with_slot(&self, share_bytes: usize, slot: &AuditPart) -> Result<Vec<u8>, BackupError> {
+        let mut encoded = codec::encode(self);
+        // The first byte of a small map holds the number of its entries. The new key sorts last.
+        if let Some(head) = encoded.first_mut() {
+            *head += 1;
+        }
+        encoded.extend(codec::encode(&SLOT_AUDIT_KEY));
+        encoded.extend(codec::encode(slot));
+
+        self.padded(&encoded, share_bytes)
+    }
+
+    /// The audit part that [`Backup::to_payload_with_slot`] added, if it belongs to the slot leaf with this opening.
+    pub fn slot_audit(payload: &[u8], slot: &Opening) -> Option<AuditPart> {
+        #[derive(Decode)]
+        #[cbor(map)]
+        struct Extensions {
+            #[n(1000)]
+            slot_audit: Option<AuditPart>,
+        }
+
+        let extensions: Extensions = minicbor::decode(payload.get(LENGTH_BYTES..)?).ok()?;
+        extensions.slot_audit.filter(|audit| audit.check(slot).is_ok())
+    }
+
+    fn padded(&self, encoded: &[u8], share_bytes: usize) -> Result<Vec<u8>, BackupError> {
         let needed = LENGTH_BYTES + encoded.len();
         let payload_bytes = payload_bytes_for(needed, share_bytes).filter(|_| self.leaves.len() <= BACKUP_LEAVES_MAX);
         let (Some(payload_bytes), Ok(length)) = (payload_bytes, u32::try_from(encoded.len())) else {
@@ -62,7 +97,7 @@ impl Backup {
         };
         let mut out = Vec::with_capacity(payload_bytes);
         out.extend_from_slice(&length.to_be_bytes());
-        out.extend_from_slice(&encoded);
+        out.extend_from_slice(encoded);
         out.resize(payload_bytes, 0);
         Ok(out)
     }
@@ -159,6 +194,20 @@ mod tests {
         check(300, 65_536);
         check(500, 131_072);
         assert!(matches!(backup(3..8_196).to_payload(0), Err(BackupError::TooLarge { leaves: 8_193, .. })));
+    }
+
+    #[test]
+    fn the_audit_part_of_the_slot_is_an_extension() {
+        let made = backup([4, 5]);
+        let slot = leaf(6);
+        let payload = made.to_payload_with_slot(50, slot.audit.as_ref().unwrap()).unwrap();
+
+        assert_eq!(Backup::slot_audit(&payload, &slot.opening), slot.audit);
+        assert_eq!(Backup::slot_audit(&made.to_payload(50).unwrap(), &slot.opening), None);
+        assert_eq!(Backup::from_payload(&payload), Ok(made));
+
+        let other = Opening { inner_mac: empty_audit(Blinding::new([3; 32])).inner_mac(), ..slot.opening };
+        assert_eq!(Backup::slot_audit(&payload, &other), None);
     }
 
     #[test]

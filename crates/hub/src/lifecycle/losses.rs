@@ -1,0 +1,72 @@
+//! Tells the operator which of this hub's objects a restore has left incomplete.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStatus;
+
+use crate::catalog::ownership::{has_unknown_recipients, is_complete_copy};
+use crate::catalog::{Catalog, CurrentVersion};
+
+const RECORDS_PER_READ: usize = 1_024;
+/// The most objects that one warning names. The service log has all.
+const NAMED_MAX: usize = 20;
+
+/// The objects with one kind of loss.
+struct Loss {
+    what: &'static str,
+    count: usize,
+    named: Vec<String>,
+}
+
+impl Loss {
+    fn new(what: &'static str) -> Self {
+        Self { what, count: 0, named: Vec::new() }
+    }
+
+    fn add(&mut self, uuid: &ObjectUuid) {
+        tracing::warn!(object = uuid.hyphenated(), loss = self.what, "an object is incomplete after a restore");
+        self.count += 1;
+        if self.named.len() < NAMED_MAX {
+            self.named.push(uuid.hyphenated());
+        }
+    }
+
+    fn warning(&self) -> Option<String> {
+        let rest = match self.count - self.named.len() {
+            0 => String::new(),
+            more => format!(", and {more} more"),
+        };
+        (self.count > 0).then(|| format!("{}: {}{rest}", self.what, self.named.join(", ")))
+    }
+}
+
+/// One warning for each kind of loss. Reads every record.
+pub(super) fn warnings(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
+    let mut lost = Loss::new("not served here, because the newest version is lost; publish it again or withdraw it");
+    let mut partial = Loss::new("only the shared part is back; publish the file again to get the rest");
+    let mut unknown =
+        Loss::new("the record of the recipients is lost, so a restriction may miss hubs that got TLP:RED parts");
+
+    let mut from = Some(ObjectUuid([0; 16]));
+    while let Some(start) = from.take() {
+        let records = catalog.store.catalog.records_from(&start, RECORDS_PER_READ)?;
+
+        for copies in records.chunk_by(|one, other| one.object.uuid == other.object.uuid) {
+            let Some(uuid) = copies.first().map(|copy| copy.object.uuid) else { continue };
+            from = u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()));
+            if copies.iter().all(|copy| copy.standing != ObjectStatus::Own) {
+                continue;
+            }
+
+            match catalog.current(&uuid)? {
+                CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.add(&uuid),
+                _ if has_unknown_recipients(catalog, copies)? => unknown.add(&uuid),
+                CurrentVersion::Live(newest) if newest.header.is_none() && !is_complete_copy(catalog, &newest)? => {
+                    partial.add(&uuid);
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok([lost, partial, unknown].iter().filter_map(Loss::warning).collect())
+}

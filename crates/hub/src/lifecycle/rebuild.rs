@@ -1,0 +1,94 @@
+//! Works off the queue of leaves whose rows have to be rebuilt.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_provenance::StoreError;
+
+use super::LifecycleService;
+use crate::error::ServiceError;
+use crate::log::rebuild_queue;
+use crate::publish::rebuild::PublishLeaf;
+
+const RETRY: Duration = Duration::from_secs(10);
+/// Pages that are rebuilt before the hub serves. The rest of a long log must not delay the start.
+const PAGES_AT_START_MAX: usize = 4;
+const LOG_PAUSE: Duration = Duration::from_millis(200);
+
+enum Progress {
+    More,
+    /// The start-up check has not ended, or a withdrawal is under way.
+    AwaitsLog,
+    Done,
+}
+
+/// Begins to repair a store that an earlier release may have recovered. [`run`] continues, and retries after an error.
+pub(crate) fn at_start(lifecycle: &LifecycleService) {
+    if let Err(error) = pages(lifecycle, PAGES_AT_START_MAX) {
+        tracing::warn!(%error, "the records of recovered publishes cannot be rebuilt yet");
+    }
+}
+
+/// Rebuilds whatever is queued, for as long as the node runs.
+pub(crate) async fn run(lifecycle: Arc<LifecycleService>) {
+    loop {
+        match cresset_tasks::block_in_place(|| step(&lifecycle)) {
+            Ok(Progress::More) => tokio::task::yield_now().await,
+            Ok(Progress::AwaitsLog) => tokio::time::sleep(LOG_PAUSE).await,
+            Ok(Progress::Done) => lifecycle.log.state.rebuild_queued.notified().await,
+            Err(error) => {
+                tracing::warn!(%error, "the records of recovered publishes cannot be rebuilt yet");
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+/// Rebuilds the rows of all of this hub's logs now.
+pub(crate) fn everything(lifecycle: &LifecycleService) -> Result<(), StoreError> {
+    rebuild_queue::repeat_backfill(&lifecycle.log)?;
+    pages(lifecycle, usize::MAX)?;
+
+    // Whatever this leaves is done by `run`, also after the next start.
+    if let Err(error) = step(lifecycle) {
+        tracing::warn!(%error, "withdrawals cannot be applied to recovered publishes yet");
+    }
+    Ok(())
+}
+
+fn step(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
+    if pages(lifecycle, 1)? {
+        return Ok(Progress::More);
+    }
+
+    let _turn = lifecycle.log.state.rebuilding.lock();
+    let sync = &lifecycle.sync;
+    let is_done = sync.withdrawals.restrict_rebuilt(&sync.ingest.intake)?;
+    Ok(if is_done { Progress::Done } else { Progress::AwaitsLog })
+}
+
+/// Rebuilds up to `limit` pages, and returns whether there may be more.
+fn pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError> {
+    rebuild_queue::backfill(&lifecycle.log)?;
+
+    for _ in 0..limit {
+        let has_page = rebuild_queue::take_page(&lifecycle.log, |log, range| {
+            let leaves = PublishLeaf::all_in(&lifecycle.publisher, log, range)?;
+            leaves.iter().try_for_each(|leaf| rebuild(lifecycle, leaf))
+        })?;
+        if !has_page {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn rebuild(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Result<(), StoreError> {
+    let publisher = &lifecycle.publisher;
+    if leaf.is_intact(publisher)? {
+        return Ok(());
+    }
+
+    let _object = publisher.under_way.enter([leaf.object().uuid].into());
+    lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild(publisher))
+}

@@ -1,0 +1,92 @@
+//! The ranges of this hub's logs whose rows have to be rebuilt, because openings or views of them have come back.
+
+use std::ops::Range;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::LogId;
+use cresset_provenance::StoreError;
+use minicbor::{Decode, Encode};
+
+use super::LocalLog;
+
+/// Key prefix of the [`QueuedRange`]s.
+const QUEUED: &str = "own-log/rebuild/";
+/// Exists once all logs were queued. Releases up to 0.4.0 recovered without rebuilding, and left no sign of it.
+const IS_BACKFILLED: &str = "own-log/rebuild-backfilled";
+const LEAVES_PER_PAGE: u64 = 1_024;
+
+#[derive(Clone, Copy, Encode, Decode)]
+struct QueuedRange {
+    #[n(0)]
+    log: LogId,
+    #[n(1)]
+    next: u64,
+    #[n(2)]
+    end: u64,
+}
+
+/// Queues leaves of one of this hub's logs. Does nothing for another hub's log.
+pub(crate) fn push(local: &LocalLog, log: &LogId, leaves: Range<u64>) -> Result<(), StoreError> {
+    let Some(generation) = generations(local).iter().position(|own| own == log) else { return Ok(()) };
+    if leaves.is_empty() {
+        return Ok(());
+    }
+
+    // The names sort in the order of logging, because the rows of a release depend on those of earlier ones.
+    let name = format!("{QUEUED}{generation:08x}/{:016x}/{:016x}", leaves.start, leaves.end);
+    let range = QueuedRange { log: *log, next: leaves.start, end: leaves.end };
+
+    let _turn = local.state.rebuilding.lock();
+    local.store.cursors.change_cursors([(name, Some(codec::encode(&range)))])?;
+    local.state.rebuild_queued.notify_one();
+    Ok(())
+}
+
+/// Queues all of this hub's logs, unless that was done before.
+pub(crate) fn backfill(local: &LocalLog) -> Result<(), StoreError> {
+    if local.store.cursors.cursor(IS_BACKFILLED)?.is_some() {
+        return Ok(());
+    }
+
+    for log in generations(local) {
+        match local.store.logs.log_size(&log) {
+            Ok(size) => push(local, &log, 0..size.0)?,
+            // A hub that was recovered without a backup may lack an earlier generation.
+            Err(StoreError::UnknownLog { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    local.store.cursors.set_cursor(IS_BACKFILLED, &[1])
+}
+
+/// Makes the next [`backfill`] queue all logs again.
+pub(crate) fn repeat_backfill(local: &LocalLog) -> Result<(), StoreError> {
+    local.store.cursors.change_cursors([(IS_BACKFILLED.to_owned(), None)])
+}
+
+pub(crate) fn is_empty(local: &LocalLog) -> Result<bool, StoreError> {
+    Ok(local.store.cursors.cursors_from(QUEUED, "", 1)?.is_empty())
+}
+
+/// Passes the oldest page of leaves to `rebuild`, and dequeues it if that succeeds. Returns whether there was one.
+pub(crate) fn take_page(
+    local: &LocalLog,
+    rebuild: impl FnOnce(&LogId, Range<u64>) -> Result<(), StoreError>,
+) -> Result<bool, StoreError> {
+    let _turn = local.state.rebuilding.lock();
+    let Some((name, row)) = local.store.cursors.cursors_from(QUEUED, "", 1)?.pop() else { return Ok(false) };
+    let range: QueuedRange = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "rebuild queue" })?;
+
+    let next = range.end.min(range.next.saturating_add(LEAVES_PER_PAGE));
+    rebuild(&range.log, range.next..next)?;
+
+    let rest = (next < range.end).then(|| codec::encode(&QueuedRange { next, ..range }));
+    local.store.cursors.change_cursors([(format!("{QUEUED}{name}"), rest)])?;
+    Ok(true)
+}
+
+/// This hub's logs, oldest first.
+fn generations(local: &LocalLog) -> Vec<LogId> {
+    let snapshot = local.membership.snapshot();
+    snapshot.roster.hub(&local.me).iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect()
+}

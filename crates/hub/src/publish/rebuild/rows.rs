@@ -1,0 +1,117 @@
+//! Restores what a publish writes beside the copy: idempotency keys, inputs, version numbering and the row of a feed.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::history::first_released;
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+
+use super::pending;
+use super::release::LoggedRelease;
+use crate::catalog::lineage;
+use crate::catalog::ownership::own_versions;
+use crate::publish::intake::feed_key;
+use crate::publish::make::publish_key;
+use crate::publish::numbering::{numbered, numbered_key};
+use crate::publish::stored::stored_object;
+use crate::publish::supersede::notice_key;
+use crate::publish::{Publisher, input_leaves};
+
+pub(super) fn restore(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+    let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
+    if release.is_import() {
+        return Ok(());
+    }
+
+    let inputs = input_leaves::of_table(&release.audit).or_else(|| parents(&release.shares));
+    restore_inputs(service, &copy.object, inputs)?;
+    restore_numbering(service, &copy)?;
+    restore_publish_keys(service, release)
+}
+
+/// Restores what follows from a recovered view alone.
+pub(super) fn restore_without_release(service: &Publisher, view: &ObjectRef) -> Result<(), StoreError> {
+    let Some(copy) = service.store.objects.object(view)? else { return Ok(()) };
+    let Some(opening) = service.store.logs.opening(&view.log, view.index)? else { return Ok(()) };
+    let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(()) };
+
+    // The parent of an import, or of history, is the same object.
+    if share.origin_proof.is_some() || first_released(&opening.share).is_some() {
+        return Ok(());
+    }
+
+    restore_inputs(service, view, share.parents)?;
+    restore_numbering(service, &copy)
+}
+
+/// The key of a notice names the last version that its recipients were given.
+pub(super) fn restore_notice_keys(service: &Publisher, notice: &LoggedRelease) -> Result<(), StoreError> {
+    let mut earlier = own_versions(&service.catalog, &notice.object.uuid)?;
+    earlier.retain(|copy| copy.object.version < notice.object.version);
+
+    for view in &notice.views {
+        for copy in earlier.iter().rev() {
+            if service.catalog.views_of(copy)?.iter().any(|held| !held.hubs.is_disjoint(&view.hubs)) {
+                let hubs = Vec::from_iter(view.hubs.iter().copied());
+                let key = notice_key(&copy.object.uuid, copy.object.version, &hubs);
+                service.store.restore_publish_key(&key, &view.leaf.log, view.leaf.index)?;
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn parents(shares: &[PublishShare]) -> Option<Vec<ParentRef>> {
+    let parents: Vec<ParentRef> = shares.iter().filter_map(|share| share.parents.clone()).flatten().collect();
+    (!parents.is_empty()).then_some(parents)
+}
+
+/// `leaves` is `None` if the log says nothing about inputs. The version then inherits them, as it does in a publish.
+fn restore_inputs(service: &Publisher, derived: &ObjectRef, leaves: Option<Vec<ParentRef>>) -> Result<(), StoreError> {
+    let ObjectRef { uuid, version, .. } = *derived;
+    let Some(leaves) = leaves else {
+        let Some(sources) = lineage::inherited(&service.store, &uuid, version)? else { return Ok(()) };
+        return lineage::record(&service.catalog, uuid, version, sources);
+    };
+
+    lineage::record(&service.catalog, uuid, version, BTreeSet::new())?;
+    pending::add_inputs(&service.store, derived, &leaves)
+}
+
+/// The digest of the source file is in no log, so the same file gets one more version if it states none.
+fn restore_numbering(service: &Publisher, copy: &ObjectRecord) -> Result<(), StoreError> {
+    let ObjectRef { uuid, version, .. } = copy.object;
+    let cursors = &service.store.cursors;
+
+    let is_edition = service.catalog.is_edition(copy)?;
+    if is_edition && cursors.cursor(&feed_key(&uuid))?.is_none() {
+        cursors.set_cursor(&feed_key(&uuid), &[])?;
+    }
+
+    let is_behind = match numbered(service, &uuid)? {
+        Some((last, _)) => last < version.0,
+        None => is_edition,
+    };
+    if is_behind {
+        cursors.set_cursor(&numbered_key(&uuid), &version.0.to_be_bytes())?;
+    }
+    Ok(())
+}
+
+/// A view gets its key only if the whole version and the envelope are back. Otherwise the same file is released again.
+fn restore_publish_keys(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+    let Some(content) = service.catalog.open_if_readable(&release.object)? else { return Ok(()) };
+    let Some(object) = stored_object(service, &content, &release.table) else { return Ok(()) };
+    let Ok(plans) = release.table.planned_views(&object) else { return Ok(()) };
+
+    for (plan, view) in plans.iter().zip(&release.views) {
+        if let Some(envelope) = &view.envelope
+            && service.store.envelopes.holds_envelope(envelope)?
+        {
+            service.store.restore_publish_key(&publish_key(&object, plan), &view.leaf.log, view.leaf.index)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Extends a received withdrawal from the view that it names to the version. A restored owner may not know all views that it sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+
+use super::follow::LoggedWithdrawal;
+use super::{Class, Withdrawals};
+
+/// The version that a received view belongs to.
+struct ViewedVersion {
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    origin: HubId,
+    /// An imported version may be released again after its withdrawal.
+    may_return: bool,
+}
+
+impl ViewedVersion {
+    /// Whether a copy is of this version or an earlier one. Another hub's object with the same UUID is not.
+    fn covers(&self, copy: &ObjectRecord) -> bool {
+        copy.origin == self.origin && copy.object.version <= self.version
+    }
+}
+
+impl Withdrawals {
+    /// Adds the other copies of each withdrawn version, and those of earlier versions.
+    pub(super) fn with_other_copies(
+        &self,
+        mut withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
+    ) -> Result<Vec<(LoggedWithdrawal, Option<ObjectRecord>)>, StoreError> {
+        // By object, because a feed is withdrawn with thousands of editions.
+        let mut by_object = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let mut named = BTreeSet::new();
+        for (found, _) in &withdrawn {
+            named.insert((found.log, found.index, found.class));
+            if let Some(viewed) = self.version_of_view(&found.log, found.index)?.filter(|viewed| !viewed.may_return) {
+                by_object.entry((viewed.uuid, found.class)).or_default().insert(viewed.version, (viewed, *found));
+            }
+        }
+
+        for ((uuid, class), versions) in by_object {
+            let Some((newest, found)) = versions.values().next_back() else { continue };
+            let served = self.publisher.catalog.current(&uuid)?.live().map(|copy| copy.object.version);
+
+            for copy in self.store.catalog.object_records(&uuid)? {
+                let ObjectRef { version, log, index, .. } = copy.object;
+                // A stricter version uses this class for selected views, and leaves other outdated versions alone.
+                let is_meant =
+                    class != Class::SourceProtection || versions.contains_key(&version) || served == Some(version);
+
+                if is_meant && newest.covers(&copy) && !named.contains(&(log, index, class)) {
+                    withdrawn.push((LoggedWithdrawal { log, index, ..*found }, Some(copy)));
+                }
+            }
+        }
+        Ok(withdrawn)
+    }
+
+    /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.
+    pub(super) fn serves_up_to(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
+        let Some(viewed) = self.version_of_view(log, index)? else { return Ok(false) };
+        let Some(served) = self.publisher.catalog.current(&viewed.uuid)?.live() else { return Ok(false) };
+
+        let is_later_release = served.object.log != *log || served.object.index > index;
+        let has_returned = viewed.may_return && is_later_release && served.object.version == viewed.version;
+        Ok(viewed.covers(&served) && !has_returned)
+    }
+
+    fn version_of_view(&self, log: &LogId, index: LeafIndex) -> Result<Option<ViewedVersion>, StoreError> {
+        let opening = match self.store.logs.opening(log, index) {
+            Ok(Some(opening)) => opening,
+            Ok(None) | Err(StoreError::UnknownLog { .. }) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
+
+        let snapshot = self.log.membership.snapshot();
+        Ok(snapshot.roster.hub_by_log(log).map(|hub| ViewedVersion {
+            uuid: share.uuid,
+            version: share.version,
+            origin: hub.id,
+            may_return: share.origin_proof.is_some(),
+        }))
+    }
+}

@@ -1,0 +1,102 @@
+//! Applies to rebuilt copies what was withdrawn or restricted while this hub had no record of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_provenance::objects::{ObjectRef, ObjectStatus};
+
+use super::follow::followed;
+use super::{Class, LocalWithdrawalRequest, Withdrawals, rows};
+use crate::catalog::ownership::own_versions;
+use crate::counted_lock::CountedLock;
+use crate::error::ServiceError;
+use crate::publish::rebuild::pending::COPIES;
+
+/// For a withdrawal whose own reason was lost.
+const REASON: &str = "the object was withdrawn before this version was recovered";
+
+impl Withdrawals {
+    /// Brings all rebuilt copies up to date. Returns `false` if that has to wait for the log.
+    pub(crate) fn restrict_rebuilt(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
+        // Rebuilding may have found inputs, too.
+        self.cascading.notify_one();
+        if !self.log.writer.status().gate_open {
+            return Ok(self.store.cursors.cursors_from(COPIES, "", 1)?.is_empty());
+        }
+
+        let names = self.store.cursors.cursor_names(COPIES)?;
+        let copies = BTreeSet::from_iter(rows::all::<ObjectRef>(&self.store, COPIES)?);
+        let position = |copy: &ObjectRef| if copy.log == self.log.id { copy.index } else { LeafIndex(0) };
+        let Some(first) = copies.iter().map(position).min() else { return Ok(true) };
+
+        self.hide_journaled(&copies)?;
+
+        // The withdrawals in the log come first, so that none is logged twice.
+        {
+            let _following = self.following.lock();
+            self.follow_again_from(&self.log.id, first)?;
+        }
+        let size = self.store.logs.log_size(&self.log.id)?;
+        while self.follow(intake)? {}
+        if followed(&self.store, &self.log.id)? < size.0 {
+            return Ok(false);
+        }
+
+        for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
+            self.complete_withdrawals(&uuid)?;
+            self.examine_successors(&uuid, &copies)?;
+        }
+
+        self.store.cursors.change_cursors(names.iter().map(|name| (format!("{COPIES}{name}"), None)))?;
+        Ok(true)
+    }
+
+    /// A withdrawal is meant for every view up to its version, including those that were unknown when it was logged.
+    fn complete_withdrawals(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
+        // An imported version may have returned after its withdrawal.
+        if self.publisher.catalog.is_imported(uuid)? {
+            return Ok(());
+        }
+
+        let mut newest = BTreeMap::new();
+        for case in self.cases_of(uuid)? {
+            // Such a case may stem from a stricter version, which withdraws from some hubs only.
+            let is_doubtful = case.class.0 == Class::SourceProtection && case.is_stopped();
+            if let Some(copy) = case.object
+                && case.origin == self.log.me
+                && !is_doubtful
+            {
+                newest.insert(case.class.0, copy.version);
+            }
+        }
+
+        let recall = self.recall(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
+        for (class, version) in newest {
+            let order = match &recall {
+                Some(recall) => LocalWithdrawalRequest::new(*uuid, class, &recall.reason, &recall.by),
+                None => LocalWithdrawalRequest::new(*uuid, class, REASON, ""),
+            };
+            self.withdraw_up_to(&order, version)?;
+        }
+        Ok(())
+    }
+
+    /// Compares each version that was published after a restore with the rebuilt one before it.
+    fn examine_successors(&self, uuid: &ObjectUuid, rebuilt: &BTreeSet<ObjectRef>) -> Result<(), ServiceError> {
+        let copies = own_versions(&self.publisher.catalog, uuid)?;
+        let versions = copies.chunk_by(|one, other| one.object.version == other.object.version);
+
+        for (earlier, later) in versions.clone().zip(versions.skip(1)) {
+            if !earlier.iter().any(|copy| rebuilt.contains(&copy.object)) {
+                continue;
+            }
+            // A rebuilt successor is in the change feed, and is examined like any new version.
+            for copy in later.iter().filter(|copy| !rebuilt.contains(&copy.object)) {
+                if copy.standing == ObjectStatus::Own {
+                    self.examine_version(copy)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! Ties rebuilt derived objects to their inputs. The log names an input only by its leaf, and a restored hub may receive that later,
+//! or never: its owner may have withdrawn it meanwhile.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, is_stronger_class, rows};
+use crate::catalog::lineage::{self, LineageSource};
+use crate::error::ServiceError;
+use crate::log::erasures::version_at;
+use crate::publish::rebuild::pending::{INPUTS, PendingInput};
+
+struct PendingRow {
+    name: String,
+    input: PendingInput,
+}
+
+impl Withdrawals {
+    /// Records the inputs that have arrived, and follows the withdrawals of the others. Returns whether any has arrived.
+    pub(super) fn follow_rebuilt(&self) -> Result<bool, ServiceError> {
+        let mut pending = Vec::new();
+        for name in self.store.cursors.cursor_names(INPUTS)? {
+            let name = format!("{INPUTS}{name}");
+            pending.extend(rows::get(&self.store, &name)?.map(|input| PendingRow { name, input }));
+        }
+
+        let mut has_arrivals = false;
+        for of_version in pending.chunk_by(|one, other| one.input.derived == other.input.derived) {
+            has_arrivals |= self.resolve_inputs(of_version)?;
+        }
+        Ok(has_arrivals)
+    }
+
+    fn resolve_inputs(&self, pending: &[PendingRow]) -> Result<bool, ServiceError> {
+        let Some(derived) = pending.first().map(|row| row.input.derived) else { return Ok(false) };
+        let mut sources = BTreeSet::new();
+        let mut resolved = Vec::new();
+
+        for PendingRow { name, input } in pending {
+            let log = input.leaf.log;
+            let index = match self.store.logs.index_of(&log, &input.leaf.leaf) {
+                Ok(Some(index)) => index,
+                Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
+                Err(error) => return Err(error.into()),
+            };
+
+            if let Some(source) = self.source_at(&log, index)? {
+                sources.insert(source);
+                resolved.push((name.clone(), None));
+            } else if let Some(case) = WithdrawalCase::get(&self.store, &log, index)? {
+                self.withdraw_with_input(&derived, &case)?;
+            }
+        }
+        if resolved.is_empty() {
+            return Ok(false);
+        }
+
+        lineage::record(&self.publisher.catalog, derived.uuid, derived.version, sources.clone())?;
+        for source in sources {
+            self.examine_dependents(&source.uuid)?;
+        }
+        self.store.cursors.change_cursors(resolved)?;
+        Ok(true)
+    }
+
+    /// The version at a leaf, once a record of it is here. Only then does its withdrawal reach derived objects.
+    fn source_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<LineageSource>, StoreError> {
+        let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
+        let copies = self.store.version_records(&uuid, version)?;
+        Ok(copies.iter().find(|copy| copy.object.log == *log).map(LineageSource::of))
+    }
+
+    fn withdraw_with_input(&self, derived: &ObjectRef, input: &WithdrawalCase) -> Result<(), ServiceError> {
+        // A stolen key must not have copies destroyed in this hub's name.
+        let class = if input.is_stopped() { Class::Error } else { input.class.0 };
+
+        for copy in self.store.version_records(&derived.uuid, derived.version)? {
+            let case = WithdrawalCase::get(&self.store, &copy.object.log, copy.object.index)?;
+            let is_due = case.is_none_or(|case| case.destroyed.is_none() && is_stronger_class(class, case.class.0));
+
+            if is_due && copy.origin == self.log.me {
+                let order = LocalWithdrawalRequest::new(derived.uuid, class, "an input was withdrawn", "an input");
+                self.withdraw_up_to(&order, derived.version)?;
+            }
+        }
+        Ok(())
+    }
+}
