@@ -190,7 +190,11 @@ impl AuditHistory {
         for (leaf, tlp) in &release.views {
             let may_have =
                 |hub: &HubId| log.recipients.get(leaf).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub));
-            for event in log.events_about(*leaf) {
+            // A supersession asks for no destruction, so a withdrawal's delay must not count from it.
+            let is_withdrawn = log
+                .events_about(*leaf)
+                .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));
+            for event in log.events_about(*leaf).filter(|event| !(is_withdrawn && is_supersession(event))) {
                 if let LeafEventKind::Withdrawn(class, _) = event.kind {
                     for holding in holdings.values_mut().filter(|holding| may_have(&holding.hub)) {
                         holding.withdrawn = Some((holding.withdrawn.map_or(event.time, |(first, _)| first), class));
@@ -218,6 +222,11 @@ impl AuditHistory {
         holdings.sort_by_key(|holding| self.names.short(&holding.hub));
         holdings
     }
+}
+
+/// Whether an event only says that a later version restricts a view (`protocol-spec/13-withdrawal.md`, 13.8).
+fn is_supersession(event: &LeafEvent) -> bool {
+    matches!(&event.kind, LeafEventKind::Withdrawn(WithdrawReason::Error, Some(reason)) if &**reason == "superseded")
 }
 
 impl LogHistory {

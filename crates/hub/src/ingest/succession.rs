@@ -52,7 +52,8 @@ impl IngestBatch<'_> {
             self.uuids.insert(share.uuid);
         }
 
-        let successor = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+        let successor =
+            ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
         self.ingest.withdrawals.hide_predecessors(&successor, &share.marking)
     }
 }
