@@ -17,7 +17,6 @@ use cresset_protocol::log::bundle::{
     BundleManifest, BundledFile, LogPaths, MANIFEST_PATH, Sidecar, SidecarItem, decode_leaves, leaf_bundles,
 };
 use cresset_protocol::log::leaf::Leaf;
-use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use serde_json::json;
 

@@ -32,7 +32,7 @@ impl From<ObjectRecord> for ObjectHandle {
             origin: record.origin,
             stored: record.stored,
             units: record.units,
-            is_withdrawn: record.standing == ObjectStatus::Withdrawn,
+            is_withdrawn: record.standing == ObjectStatus::Withdrawn || record.is_content_lost(),
             record: Some(Arc::new(record)),
         }
     }

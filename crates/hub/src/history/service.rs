@@ -18,8 +18,7 @@ use super::progress::HistoryProgress;
 use super::selection::{Selection, Selector};
 use crate::catalog::ChangeKind;
 use crate::error::ServiceError;
-use crate::lifecycle::{LifecycleService, own_envelopes};
-use crate::log::rebuild_queue;
+use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::membership::history::HistoryRequest;
 use crate::order::PublishParameters;
@@ -147,7 +146,7 @@ impl HistoryService {
             return Err(log_unavailable());
         }
         // After a restore, the log may have later versions and withdrawals of the stored objects.
-        if own_envelopes::found(&self.lifecycle)?.is_none() || !rebuild_queue::is_empty(&publisher.log)? {
+        if !rebuild::is_complete(&self.lifecycle)? {
             return Err(ServiceError::not_yet("this hub is still recovering its objects from other hubs"));
         }
         let sync = &self.lifecycle.sync;

@@ -29,6 +29,7 @@ use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, blocked, checks};
+use crate::catalog::ownership::is_complete_copy;
 use crate::catalog::stored_view;
 use crate::publish::redaction::{RedactedView, has_value};
 use crate::withdrawal;
@@ -243,7 +244,7 @@ fn own_object(ingest: &IngestService, index: LeafIndex, opening: &Opening) -> Re
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
     for record in ingest.store.catalog.object_records(&share.uuid)? {
         let of_this_log = record.object.log == ingest.log.id && record.object.version == share.version;
-        let is_it = of_this_log && (record.header.is_none() || record.object.index == index);
+        let is_it = of_this_log && (record.object.index == index || is_complete_copy(&ingest.catalog, &record)?);
         if is_it && !ingest.store.objects.has_lost_payload(&record)? {
             return Ok(true);
         }

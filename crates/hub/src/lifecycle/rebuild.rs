@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cresset_provenance::StoreError;
 
-use super::LifecycleService;
+use super::{LifecycleService, own_envelopes};
 use crate::error::ServiceError;
 use crate::log::rebuild_queue;
 use crate::publish::rebuild::PublishLeaf;
@@ -54,6 +54,11 @@ pub(crate) fn everything(lifecycle: &LifecycleService) -> Result<(), StoreError>
         tracing::warn!(%error, "withdrawals cannot be applied to recovered publishes yet");
     }
     Ok(())
+}
+
+/// Whether the catalog has caught up with the log, as far as other hubs have given it back.
+pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
+    Ok(own_envelopes::found(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
 }
 
 fn step(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {

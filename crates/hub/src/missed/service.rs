@@ -12,7 +12,7 @@ use super::queue::{self, OwedUpdate};
 use super::report::{COUNTED_MAX, MissedUpdates, MissedUpdatesState, NAMED_MAX};
 use crate::catalog::{Cursor, Follower};
 use crate::error::ServiceError;
-use crate::lifecycle::{LifecycleService, own_envelopes};
+use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::publish::{PublishError, Publisher, resend};
 
@@ -137,7 +137,7 @@ impl MissedUpdateService {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
         // After a restore, the log may have later versions and releases than the catalog.
-        if !publisher.log.writer.status().gate_open || own_envelopes::found(&self.lifecycle)?.is_none() {
+        if !publisher.log.writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
             return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
         }
 

@@ -239,6 +239,8 @@ pub struct PlannedPublish {
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
     pub earlier: Vec<EarlierVersionHolders>,
+    /// A restore has lost the record of who got an earlier release. Known together with `earlier`.
+    pub(crate) has_unknown_holders: bool,
     /// The earlier views that end whether or not this version arrives. Known after `preview` or [`execute`].
     pub(crate) superseded: Option<Box<SupersededViews>>,
     /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after `preview`.

@@ -146,6 +146,7 @@ impl<'a> Planner<'a> {
             history: None,
             keep_at_home: false,
             earlier: Vec::new(),
+            has_unknown_holders: false,
             superseded: None,
             is_kept_here: false,
         })

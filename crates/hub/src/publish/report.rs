@@ -18,6 +18,7 @@ use super::Publisher;
 use super::affected::countries;
 use crate::error::ServiceError;
 use crate::publish::hold::HeldPublish;
+use crate::publish::queued::QueueReason;
 use crate::publish::response::{
     DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
     NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
@@ -78,7 +79,7 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
         unclear: unclear.collect(),
         second_person: second_person(&plan.audit, engine),
         quality: planned.quality.clone(),
-        warnings: planned.parsed.warnings.iter().map(ToString::to_string).collect(),
+        warnings: warnings(planned),
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
         not_released,
         earlier: earlier.collect(),
@@ -93,6 +94,18 @@ fn superseded_at(planned: &PlannedPublish) -> Vec<String> {
     let Some(superseded) = &planned.superseded else { return Vec::new() };
     let hubs = planned.plan.hubs.iter().filter(|hub| superseded.concerns(&hub.hub));
     hubs.map(|hub| hub.country.to_string()).collect()
+}
+
+fn warnings(planned: &PlannedPublish) -> Vec<String> {
+    let mut warnings = Vec::from_iter(planned.parsed.warnings.iter().map(ToString::to_string));
+    if planned.has_unknown_holders {
+        warnings.push(
+            "the record of its earlier recipients was lost in a restore, so a restriction may miss hubs that got TLP:RED parts; \
+             run `cresset recover` if you have not, or else tell those hubs yourself"
+                .to_owned(),
+        );
+    }
+    warnings
 }
 
 /// The response for a saved plan, with the current names of rules and hubs.
@@ -232,9 +245,11 @@ fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result
     let release = Some(position(published.release));
     let mut answer = PublishedObject { views: views.collect(), release, ..planned_answer(service, &published.planned) };
     if repeated {
-        // A hub that is away now may have received it the first time.
+        // A hub that is away now may have fetched an announced view the first time.
         let is_direct = answer.views.iter().any(|view| view.direct);
         answer.queued = if is_direct { service.still_queued(&published.planned.plan.object)? } else { Vec::new() };
+        // Direct views have just been queued again. As in a first publish, that is no news for a connected hub.
+        answer.queued.retain(|hub| hub.reason != QueueReason::Sending);
     }
     Ok(answer)
 }

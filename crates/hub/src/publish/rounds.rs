@@ -9,13 +9,16 @@ use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 use cresset_provenance::log_writer::{AppendRequest, Lane};
 use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendResponse, Prefetch};
 use parking_lot::MutexGuard;
 
 use super::make::{ObjectLeaves, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;
 use super::supersede::{self, SupersessionNotice, SupersessionPlan};
-use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived, restriction};
+use super::{
+    ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived, redelivery, restriction,
+};
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::is_durable;
 use crate::membership::MembershipSnapshot;
@@ -188,9 +191,12 @@ fn prepare<'a>(
     {
         before = published_before(service, planned)?;
     }
-    let SupersessionPlan { keep, holders, notices } = supersede::examine(service, planned, order)?;
+    let SupersessionPlan { keep, holders, notices, has_unknown_holders } = supersede::examine(service, planned, order)?;
+    planned.has_unknown_holders = has_unknown_holders;
     planned.earlier = holders;
-    let is_new = if releases_nothing { keep } else { before.is_none() };
+
+    let is_released_again = before.is_some() && !redelivery::repeat_plan(service, planned)?;
+    let is_new = if releases_nothing { keep } else { before.is_none() || is_released_again };
     if !is_new && notices.is_empty() {
         if before.is_some() {
             // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
@@ -219,6 +225,11 @@ fn prepare<'a>(
 
     let mut made =
         if is_new { make(service, &snapshot, &maker, planned, has_versions)? } else { ObjectLeaves::default() };
+    if is_released_again && let Some(release) = made.leaves.first_mut() {
+        // The writer drops an append whose keys are all known, so give it a new one.
+        release.publish_key = Some(PublishKey(release.entry.leaf.hash().0));
+    }
+
     // In the same append, so that a crash cannot separate a version from its "superseded" notices.
     for notice in &notices {
         match add_notice(service, &snapshot, &maker, notice, &mut made) {

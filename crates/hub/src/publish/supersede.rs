@@ -19,7 +19,7 @@ use cresset_provenance::own_log::PublishKey;
 use super::holders::{VersionHolders, newest_held};
 use super::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::{has_unknown_recipients, own_versions, release_table};
 use crate::order::PublishParameters;
 
 #[derive(Default)]
@@ -30,6 +30,8 @@ pub(super) struct SupersessionPlan {
     pub(super) holders: Vec<EarlierVersionHolders>,
     /// Notices that have not been sent before.
     pub(super) notices: Vec<SupersessionNotice>,
+    /// There may be holders that this hub cannot name.
+    pub(super) has_unknown_holders: bool,
 }
 
 /// Tells the holders of one version that it is superseded.
@@ -52,6 +54,7 @@ pub(crate) fn preview(
         Err(_) => SupersessionPlan::default(),
     };
     planned.is_kept_here = planned.plan.releases_nothing() && succession.has_effect();
+    planned.has_unknown_holders = succession.has_unknown_holders;
     planned.earlier = succession.holders;
     Ok(())
 }
@@ -75,8 +78,15 @@ pub(super) fn examine(
     let newest = records.last().map(|record| record.object.version);
     let is_stored = newest == Some(version);
     let is_later = newest.is_some_and(|newest| newest < version);
-    let keep = planned.plan.releases_nothing() && !is_stored && (is_later || planned.keep_at_home);
-    let mut succession = SupersessionPlan { keep, ..SupersessionPlan::default() };
+    let needs_copy = match records.last() {
+        Some(copy) if is_stored => copy.is_content_lost(),
+        _ => is_later || planned.keep_at_home,
+    };
+    let mut succession = SupersessionPlan {
+        keep: planned.plan.releases_nothing() && needs_copy,
+        has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
+        ..SupersessionPlan::default()
+    };
     if !is_stored && !is_later {
         return Ok(succession);
     }

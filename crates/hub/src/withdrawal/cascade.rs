@@ -98,10 +98,11 @@ impl Withdrawals {
     /// One round; returns whether there may be more to do.
     pub(super) fn cascade(&self) -> Result<bool, ServiceError> {
         // Run all steps even if one fails.
+        let rebuilt = self.follow_rebuilt();
         let stored = self.examine_stored();
         let withdrawn = self.examine_queued();
         self.examine_early()?;
-        Ok(stored? | withdrawn?)
+        Ok(rebuilt? | stored? | withdrawn?)
     }
 
     fn examine_queued(&self) -> Result<bool, ServiceError> {

@@ -104,7 +104,7 @@ impl Withdrawals {
             for FoundLeaf { withdrawal, .. } in self.take_supersessions(origin.id, log, found)? {
                 copies.push((withdrawal, self.copy_at(&withdrawal.log, withdrawal.index)?));
             }
-            self.open_cases_for(origin.id, size, copies)?;
+            self.open_cases_for(origin.id, size, self.with_other_copies(copies)?)?;
         }
 
         if origin.id != self.log.me {

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, is_stronger_class, rows};
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, cascade, is_stronger_class, rows};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
@@ -59,10 +60,12 @@ impl Withdrawals {
         }
 
         lineage::record(&self.publisher.catalog, derived.uuid, derived.version, sources.clone())?;
+
+        let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };
         for source in sources {
-            self.examine_dependents(&source.uuid)?;
+            cascade::queue_examination(&source.uuid, &mut update);
         }
-        self.store.cursors.change_cursors(resolved)?;
+        self.store.update(update)?;
         Ok(true)
     }
 

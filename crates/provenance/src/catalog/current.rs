@@ -28,7 +28,6 @@ impl CurrentVersion {
             Some(record) if record.standing == ObjectStatus::Withdrawn || record.is_content_lost() => {
                 Self::Withdrawn(record)
             }
-            Some(record) if record.is_content_lost() => Self::Withdrawn(record),
             Some(record) => Self::Live(record),
             None => Self::Absent,
         }

@@ -78,7 +78,7 @@ impl TransferReader<'_> {
         offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Option<Class>, StoreError> {
-        let copies = records.iter().filter(|record| record.object.version == sent.version);
+        let copies = records.iter().filter(|record| record.object.version == sent.version && !record.is_content_lost());
         if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
             return Ok(None);
         }
@@ -104,9 +104,11 @@ impl TransferReader<'_> {
         if is_hidden || later.map_or(Ok(false), |later| self.withholds_more(later, &handle, &grant))? {
             return Ok(Some(STRICTER));
         }
-        // If a later version was withdrawn, the receiver must not fall back to this one.
-        let is_ended =
-            |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn && record.object.version > sent.version;
+        // If a later version was withdrawn or lost, the receiver must not fall back to this one.
+        let is_ended = |record: &ObjectRecord| {
+            (record.standing == ObjectStatus::Withdrawn || record.is_content_lost())
+                && record.object.version > sent.version
+        };
         let is_replaced = offer.is_none() && records.iter().any(is_ended);
         Ok((is_replaced || now.is_narrower_than(sent)).then_some(HIDDEN))
     }

@@ -1,4 +1,4 @@
-//! Rebuilds from this hub's log the rows that its publishes wrote and a restore lost (`protocol-spec/08-storage.md`, 8.13).
+//! Rebuilds from this hub's log the rows that its publishes wrote and a restore lost (`protocol-spec/08-storage.md`, 8.15).
 //!
 //! Other hubs give back views, which ingest stores at their own leaves. Once the opening of their RELEASE is back too, they become the
 //! one record that the publish stored. A view stays where it is only while its recipients are

@@ -118,7 +118,7 @@ async fn the_outdated_journal_of_a_former_writer_takes_nothing_back_and_catches_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovered_view_leads_to_all_views_of_its_release() {
+async fn a_view_without_its_release_names_the_holders_of_its_key() {
     let hub = TestHub::start(|_| ()).await;
     publish(&hub, event(1, 1, "tlp:green", "tlp:amber"), Some("EE")).await;
     let catalog = &hub.services.catalog;
@@ -127,7 +127,6 @@ async fn a_recovered_view_leads_to_all_views_of_its_release() {
     let release = record.object;
     record.object.index = views[1].leaf.index;
     record.header = views[1].envelope;
-    assert_eq!(catalog.views_of_all(std::slice::from_ref(&record)).unwrap(), views);
 
     catalog.store.logs.erase_opening(&release.log, release.index).unwrap();
     let known = catalog.views_of_all(&[record]).unwrap();
