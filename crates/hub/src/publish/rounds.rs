@@ -195,7 +195,9 @@ fn prepare<'a>(
     planned.has_unknown_holders = has_unknown_holders;
     planned.earlier = holders;
 
-    let is_released_again = before.is_some() && !redelivery::repeat_plan(service, planned)?;
+    // A recipient that has lost both must not get an outdated version without its successor.
+    let is_newest = records.iter().all(|record| record.origin != service.me || record.object.version <= version);
+    let is_released_again = before.is_some() && is_newest && !redelivery::repeat_plan(service, planned)?;
     let is_new = if releases_nothing { keep } else { before.is_none() || is_released_again };
     if !is_new && notices.is_empty() {
         if before.is_some() {
