@@ -19,7 +19,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::marking::may_quote;
 use crate::catalog::lineage::LineageSource;
-use crate::catalog::{Catalog, superseded};
+use crate::catalog::{Catalog, CurrentVersion, superseded};
 
 /// Every version.
 pub(crate) const ALL_VERSIONS: RangeInclusive<ObjectVersion> = ObjectVersion(0)..=ObjectVersion(u64::MAX);
@@ -64,14 +64,16 @@ impl RaisedParts {
         }
         raised.has_gaps |= later.next().is_some();
 
-        // Of a refused version, only the strictest marking is known, and it may be that of any part.
-        if let Some(newest) = copies.last()
-            && let Some(refused) = superseded::successor_marking(&catalog.store, newest)?
-        {
-            let refused = MarkingClass::from(&refused);
-            let known = codec::decode::<Marking>(&newest.marking, SHARE_BYTES_MAX).ok();
-            if known.is_none_or(|known| !may_quote(&MarkingClass::from(&known), &refused, now)) {
-                raised.add(Tlp::Clear, &refused);
+        // Of a refused or lost version, only the strictest marking is known, and it may be that of any part.
+        let newest = copies.last().unwrap_or(base);
+        let refused = superseded::successor_marking(&catalog.store, newest)?.as_ref().map(MarkingClass::from);
+        let lost = match catalog.current(&source.uuid)? {
+            CurrentVersion::Withdrawn(current) if current.is_content_lost() => strictest_class(&current),
+            _ => None,
+        };
+        for unread in refused.iter().chain(&lost) {
+            if strictest_class(newest).is_none_or(|known| !may_quote(&known, unread, now)) {
+                raised.add(Tlp::Clear, unread);
             }
         }
         Ok(raised)
@@ -202,6 +204,10 @@ fn readable_copies(catalog: &Catalog, source: &LineageSource) -> Result<Vec<Obje
 /// The most complete copy of the oldest version, which stands in for a source that is pruned.
 fn base_among(copies: &[ObjectRecord]) -> Option<&ObjectRecord> {
     copies.iter().min_by_key(|copy| (copy.object.version, std::cmp::Reverse(copy.units)))
+}
+
+fn strictest_class(copy: &ObjectRecord) -> Option<MarkingClass> {
+    codec::decode::<Marking>(&copy.marking, SHARE_BYTES_MAX).ok().as_ref().map(MarkingClass::from)
 }
 
 /// Empty if the copy is unreadable.
