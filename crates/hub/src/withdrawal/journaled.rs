@@ -98,7 +98,7 @@ impl Withdrawals {
     }
 
     /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
-    pub(super) fn hide_journaled(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
+    pub(super) fn apply_orders_to(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
         for name in self.store.cursors.cursor_names(ORDER)? {
             let stored = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))?;
             if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {

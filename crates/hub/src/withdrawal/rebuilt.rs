@@ -29,7 +29,7 @@ impl Withdrawals {
         let position = |copy: &ObjectRef| if copy.log == self.log.id { copy.index } else { LeafIndex(0) };
         let Some(first) = copies.iter().map(position).min() else { return Ok(true) };
 
-        self.hide_journaled(&copies)?;
+        self.apply_orders_to(&copies)?;
 
         // The withdrawals in the log come first, so that none is logged twice.
         {
