@@ -35,7 +35,7 @@ impl Withdrawals {
     /// Hides what a restore or an earlier release has left in service. It needs no peer, and runs before anything is served.
     pub(crate) fn hide_superseded(&self) {
         // A hub must start on a full disk.
-        for result in [self.hide_journaled(), self.hide_before_held()] {
+        for result in [self.hide_decided(), self.hide_before_held()] {
             if let Err(error) = result {
                 tracing::error!(%error, "superseded versions cannot be hidden; free some disk space and restart");
             }
@@ -56,7 +56,7 @@ impl Withdrawals {
         Ok(())
     }
 
-    fn hide_journaled(&self) -> Result<(), StoreError> {
+    fn hide_decided(&self) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         for scope in SupersededScope::unfinished(&self.store, &self.log.id)? {
             self.hide_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
