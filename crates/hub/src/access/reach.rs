@@ -15,7 +15,7 @@ use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use super::service::AccessService;
-use crate::catalog::lineage;
+use crate::catalog::audiences;
 use crate::catalog::ownership::release_table;
 
 /// The hubs that got all of a version that its marking allows every hub to have.
@@ -48,7 +48,7 @@ impl AccessService {
             entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());
         let Some(header) = header else { return Ok(Some(Recipients::Named)) };
         let Addressing::Audience { audience } = &header.terms().addressing else { return Ok(Some(Recipients::Named)) };
-        let members = lineage::members(&local.store, &log, audience)?;
+        let members = audiences::members(&local.store, &log, audience)?;
         Ok(Some(if members.is_empty() { Recipients::Unrecorded } else { Recipients::Hubs(members) }))
     }
 }

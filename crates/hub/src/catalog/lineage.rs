@@ -5,8 +5,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
-use cresset_protocol::envelope::KeyGrantShare;
-use cresset_protocol::ids::{AudienceId, HubId, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::object::publish_share::PublishShare;
@@ -24,8 +23,6 @@ const SOURCES: &str = "lineage/sources/";
 const DEPENDENTS: &str = "lineage/dependents/";
 /// Key prefix for fully or partly withdrawn versions. The value is the withdrawal class to apply to derived objects.
 const WITHDRAWN: &str = "lineage/withdrawn/";
-/// Key prefix for the member lists of other hubs' audiences that include this hub.
-const MEMBERS: &str = "lineage/members/";
 
 /// Identifies an input of a derived object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -155,17 +152,6 @@ pub(crate) fn withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (
 /// If a source's owner has withdrawn it, the reason with which the objects derived from it must be withdrawn.
 pub(crate) fn withdrawal_of(store: &Store, source: &LineageSource) -> Result<Option<WithdrawReason>, StoreError> {
     Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
-}
-
-/// Records which hubs share an audience's encryption key, as listed in the log entry that grants the key.
-pub(crate) fn note_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
-    let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
-    store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))
-}
-
-/// The members of an audience. Empty if its key grant was processed by an earlier release.
-pub(crate) fn members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
-    Ok(read::<BTreeSet<HubId>>(store, &format!("{MEMBERS}{log}/{audience}"))?.unwrap_or_default())
 }
 
 fn sources_name(uuid: &ObjectUuid, version: ObjectVersion) -> String {

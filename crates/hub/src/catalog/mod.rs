@@ -3,6 +3,7 @@
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
 mod additions;
+pub(crate) mod audiences;
 mod collector;
 mod draft_profile;
 mod earlier_words;
@@ -21,7 +22,6 @@ mod partial;
 pub(crate) mod partner_rosters;
 mod payload;
 mod rare;
-pub(crate) mod recovered;
 mod reported;
 pub mod stored_view;
 mod summary;

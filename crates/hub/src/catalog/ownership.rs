@@ -12,7 +12,7 @@ use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
 
-use super::{Catalog, history, recovered};
+use super::{Catalog, audiences, history};
 
 pub(crate) use imported::{ImportRecord, returnable_row};
 pub(crate) use register::Claimant;
@@ -86,7 +86,7 @@ pub(crate) fn recipients(catalog: &Catalog, record: &ObjectRecord) -> Result<Rec
 
 /// The other hubs that have the key of a view that a peer gave back.
 pub(super) fn possible_holders(catalog: &Catalog, view: &ObjectRecord) -> Result<BTreeSet<HubId>, StoreError> {
-    let mut hubs = recovered::audience(&catalog.store, &view.object)?;
+    let mut hubs = audiences::of_view(&catalog.store, &view.object)?;
     hubs.remove(&catalog.me);
     Ok(hubs)
 }

@@ -16,7 +16,7 @@ use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
     ReceivedEnvelope, admit, blocked, defer, inbox, take_all,
 };
-use crate::catalog::{history, lineage, partner_rosters};
+use crate::catalog::{audiences, history, partner_rosters};
 use crate::review::CASES_PER_LOG_MAX;
 use crate::review::not_taken::NotAcceptedReason;
 use crate::{review, sightings};
@@ -140,7 +140,7 @@ impl<'a> IngestBatch<'a> {
                 IngestOutcome::Admitted
             }
             DecryptionOutcome::Grant(key, opening) => {
-                lineage::note_grant(&self.ingest.store, &received.log, &opening.share)?;
+                audiences::note_grant(&self.ingest.store, &received.log, &opening.share)?;
                 (reception.audience_key, reception.opening) = (Some(key), Some(opening));
                 self.learnt = true;
                 IngestOutcome::KeyLearnt

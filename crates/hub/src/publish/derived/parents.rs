@@ -9,7 +9,8 @@ use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::lineage::{self, LineageSource};
+use crate::catalog::audiences;
+use crate::catalog::lineage::LineageSource;
 use crate::publish::{PlannedPublish, Publisher};
 
 /// An input's leaf, and the hubs known to have received it.
@@ -93,7 +94,7 @@ fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<De
         && let Ok(header) = EnvelopeHeader::from_wire(wire, &service.log.consortium, &log)
         && let Addressing::Audience { audience } = &header.terms().addressing
     {
-        hubs.extend(lineage::members(&service.store, &log, audience)?);
+        hubs.extend(audiences::members(&service.store, &log, audience)?);
     }
     Ok(Some(DeliveredLeaf { leaf: ParentRef { log, leaf: entry.leaf.hash() }, hubs }))
 }

@@ -1,27 +1,39 @@
-//! Finds the recipients of a view that another hub gave back after a restore, if the record of its release is lost.
+//! Which hubs share the key of an audience.
 
 use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, KeyGrantShare};
-use cresset_protocol::ids::{HubId, LeafIndex};
+use cresset_protocol::ids::{AudienceId, HubId, LeafIndex, LogId};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{Store, StoreError};
 
-use super::lineage;
-
+/// Key prefix for the member lists of audiences that include this hub.
+const MEMBERS: &str = "lineage/members/";
 const ENTRIES_PER_READ: u64 = 1_024;
 
+/// Records which hubs share an audience's encryption key, as listed in the log entry that grants the key.
+pub(crate) fn note_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
+    let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
+    store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))
+}
+
+/// The members of an audience. Empty if its key grant was processed by an earlier release.
+pub(crate) fn members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
+    let Some(row) = store.cursors.cursor(&format!("{MEMBERS}{log}/{audience}"))? else { return Ok(BTreeSet::new()) };
+    minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "audience" })
+}
+
 /// The hubs that have the key of a recovered view, including this one. Empty if the grant of that key is lost.
-pub(super) fn audience(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>, StoreError> {
+pub(super) fn of_view(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>, StoreError> {
     let log = &view.log;
     let wire = store.logs.entry(log, view.index)?.header.zip(store.identity()?);
     let header = wire.and_then(|(wire, identity)| EnvelopeHeader::from_wire(&wire, &identity.consortium, log).ok());
     let Some(Addressing::Audience { audience }) = header.as_ref().map(|header| &header.terms().addressing) else {
         return Ok(BTreeSet::new());
     };
-    let members = lineage::members(store, log, audience)?;
+    let members = members(store, log, audience)?;
     // Only key grants recovered as envelopes are indexed. A grant from the backup is in the log, at most a day before the view.
     let mut end = view.index.0;
     while members.is_empty() && end > 0 {
@@ -36,7 +48,7 @@ pub(super) fn audience(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId
                 && grant.audience == *audience
             {
                 if !store.is_read_only() {
-                    lineage::note_grant(store, log, &opening.share)?;
+                    note_grant(store, log, &opening.share)?;
                 }
                 return Ok(grant.members.into_iter().collect());
             }
