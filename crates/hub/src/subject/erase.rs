@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::objects::ObjectRecord;
 
@@ -110,7 +110,7 @@ impl DataSubjectService {
                 return Ok(erased);
             }
             let order = LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {by}"));
-            self.withdrawals.withdraw_up_to(&order, newest)?;
+            self.withdrawals.withdraw_up_to(&order, self.last_possible_holder(uuid, newest)?)?;
             erased.withdrawn = true;
             let mut doomed = publisher.store.catalog.object_records(uuid)?;
             doomed.retain(|it| it.origin == publisher.me && it.object.version <= newest && it.data_key.is_some());
@@ -128,6 +128,15 @@ impl DataSubjectService {
             }
         }
         Ok(erased)
+    }
+
+    /// The last version that may have a value which `found_in` has. Versions whose content is lost cannot be searched, so those that
+    /// follow it directly count too: other hubs still hold them.
+    fn last_possible_holder(&self, uuid: &ObjectUuid, found_in: ObjectVersion) -> Result<ObjectVersion, ServiceError> {
+        let versions = self.publisher.catalog.versions(uuid)?;
+        let later = versions.iter().skip_while(|record| record.object.version <= found_in);
+        let last_lost = later.take_while(|record| record.is_content_lost()).last();
+        Ok(last_lost.map_or(found_in, |record| record.object.version))
     }
 
     /// Whether the rest of an object is published as this hub's site declaration, which cannot be made from a document.

@@ -15,6 +15,7 @@ use crate::log::{outbox, rebuild_queue};
 use crate::publish::history::PublishedVersion;
 use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, until_signed};
+use crate::subject::{RemainderAction, SubjectEraseRequest};
 use crate::withdrawal::Class;
 
 fn red(number: u8, version: u64) -> Vec<u8> {
@@ -246,4 +247,35 @@ async fn a_repeated_publish_delivers_its_direct_views_again() {
     assert!(!publish(&hub, red(2, 100), Some("EE")).await.contains("repeated"));
     replicate(owner, &peer);
     assert!(is_served(&peer, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_keeps_the_rest_and_reaches_a_lost_version() {
+    let (hub, peer) = two_hubs().await;
+    publish(&hub, red(3, 100), Some("EE")).await;
+    back_up(&hub);
+    green(&hub, 1, 100).await;
+    green(&hub, 2, 100).await;
+    publish(&hub, red(3, 200), Some("EE")).await;
+    replicate(&hub.services, &peer);
+
+    let (hub, openings) = lose_disk(hub).await;
+    let served_after_erasure = |number: u8| {
+        let request = SubjectEraseRequest {
+            value: format!("host-1.evil-{number}.example"),
+            reason: "request 7".to_owned(),
+            rest: RemainderAction::Republish,
+            objects: vec![id(number).hyphenated()],
+            items: Vec::new(),
+        };
+        block_in_place(|| hub.services.subjects.erase(&request, 1_001)).unwrap();
+        replicate(&hub.services, &peer);
+        peer.catalog.current(&id(number)).unwrap().live().map(|record| record.object.version)
+    };
+
+    // The recipients are still unknown here.
+    assert!(served_after_erasure(1) > Some(ObjectVersion(100)));
+    recover(&hub.services, &openings);
+    assert!(served_after_erasure(2) > Some(ObjectVersion(100)));
+    assert_eq!(served_after_erasure(3), None);
 }
