@@ -293,13 +293,13 @@ fn many_statements_are_kept_in_part_and_said_to_be() {
 }
 
 #[test]
-fn pap_red_in_a_text_is_served_as_a_marking() {
+fn pap_red_in_a_tag_is_served_as_a_marking() {
     let time = "2026-03-01T12:00:00.000Z";
     let bundle = serde_json::json!({
         "type": "bundle", "id": "bundle--0b5c1d2e-17d4-4cbf-938f-000000000001",
         "objects": [{
             "type": "indicator", "spec_version": "2.1", "id": "indicator--8e2e2d2b-17d4-4cbf-938f-000000000002",
-            "created": time, "modified": time, "valid_from": time, "description": "PAP:RED", "labels": ["tlp:green"],
+            "created": time, "modified": time, "valid_from": time, "labels": ["tlp:green", "PAP:RED"],
             "pattern_type": "stix", "pattern": "[domain-name:value = 'a.example']",
         }],
     });
