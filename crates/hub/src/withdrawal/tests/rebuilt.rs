@@ -266,7 +266,7 @@ async fn an_erasure_keeps_the_rest_and_reaches_a_lost_version() {
             reason: "request 7".to_owned(),
             rest: RemainderAction::Republish,
             objects: vec![id(number).hyphenated()],
-            items: Vec::new(),
+            items: [].into(),
         };
         block_in_place(|| hub.services.subjects.erase(&request, 1_001)).unwrap();
         replicate(&hub.services, &peer);
