@@ -102,10 +102,19 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["a.example", "b.example"]);
 
+    // The reported attribute goes, and another object brings the value.
+    let without = event(1, hub.context.hub.now().0, &["a.example"], &OPEN);
+    publish(&hub, without).await;
+    publish_now(&hub, 3, &["wrong.example"]).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["a.example", "b.example"]);
+
+    let principal = hub.context.accounts.snapshot().all().next().unwrap().principal();
     let store = &hub.hub.services.store;
     for object in store.sightings.sighted_events().unwrap() {
         for reported in cresset_hub::sightings::of_event(store, &object).unwrap() {
-            store.sightings.remove_sighting(&reported.name()).unwrap();
+            let sighting = reported.sighting.uuid;
+            assert!(hub.context.sightings.remove_own(&principal, &sighting, |uuid| *uuid == sighting).unwrap());
         }
     }
     driven.settle().await.unwrap();
