@@ -170,7 +170,11 @@ async fn a_stricter_patch_without_its_base_hides_the_earlier_version_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repair_does_not_serve_a_hidden_version_again() {
-    let pair = Pair::with_gap("PAP:RED").await;
+    // After a stricter version, the earlier envelope would not be opened again at all.
+    let pair = Pair::with_gap("tlp:green").await;
+    pair.at.pass(GRACE_S);
+    until(|| served(&pair.ee).is_none()).await;
+
     let store = &pair.ee.log.store;
     let copy = || store.catalog.object_records(&id(1)).unwrap().remove(0);
     let hidden = copy();
