@@ -8,6 +8,8 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::FieldRoles;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -40,19 +42,31 @@ pub(super) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, Se
     time.map(UnixSeconds).ok_or_else(|| ServiceError::usage("the destroy-by time has passed already"))
 }
 
+/// The destroy-by time that the options give to a version published at `now`.
+pub(super) fn requested(order: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
+    let by_class = order.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
+    by_class.into_iter().chain(order.destroy_by).min()
+}
+
+/// Whether a local copy that is not withdrawn would be kept beyond `time`.
+pub(super) fn outlives(service: &Publisher, copy: &ObjectRecord, time: UnixSeconds) -> Result<bool, StoreError> {
+    if copy.standing != ObjectStatus::Own {
+        return Ok(false);
+    }
+
+    // The record has the earliest time of any unit, so it only stands in for a lost table.
+    let published = release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| destroy_by_of(&table));
+    Ok(published.is_none_or(|published| time < published))
+}
+
 /// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
 pub(super) fn apply(
     service: &Publisher,
     object: &mut CtiObject,
     order: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let by_class = match tagged_period(service, object)?.into_iter().chain(order.retain_s).min() {
-        // A version has one marking, so publishing it to further hubs does not start the period again.
-        Some(seconds) => {
-            published_time(service, object)?.or(Some(UnixSeconds(service.log.now().0.saturating_add(seconds))))
-        }
-        None => None,
-    };
+    let period = tagged_period(service, object)?.into_iter().chain(order.retain_s).min();
+    let by_class = period.map(|seconds| end_of_period(service, object, seconds)).transpose()?;
     let planned = order.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
     let destroy_by = [by_class, planned, order.destroy_by].into_iter().flatten().min();
     if destroy_by.is_some_and(|time| object.marking.destroy_by.is_none_or(|stated| time < stated)) {
@@ -87,8 +101,16 @@ fn class_in(tag: &str) -> Option<&str> {
     is_class.then(|| class.trim().trim_matches('"').trim())
 }
 
-fn published_time(service: &Publisher, object: &CtiObject) -> Result<Option<UnixSeconds>, PublishError> {
+/// A version has one marking, so publishing it again does not restart the period. A period that ends sooner gives an earlier time.
+fn end_of_period(service: &Publisher, object: &CtiObject, seconds: u64) -> Result<UnixSeconds, PublishError> {
+    let now = service.log.now();
     let versions = own_versions(&service.catalog, &object.uuid)?;
-    let Some(record) = versions.iter().find(|record| record.object.version == object.version) else { return Ok(None) };
-    Ok(release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table)))
+    let Some(record) = versions.iter().find(|record| record.object.version == object.version) else {
+        return Ok(UnixSeconds(now.0.saturating_add(seconds)));
+    };
+
+    // A clock that was set back must not make the same period look shorter.
+    let end = UnixSeconds(now.max(record.stored).0.saturating_add(seconds));
+    let published = release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table));
+    Ok(published.map_or(end, |published| published.min(end)))
 }

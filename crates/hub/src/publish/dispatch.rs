@@ -9,7 +9,9 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use super::limits::HOLD_SECONDS_MAX;
 use super::report::{hold_answer, outcome_answer, planned_answer};
 use super::response::{AffectedObject, PublishResponse, PublishedObject};
-use super::{ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived, hold, related, returning, unconfirmed};
+use super::{
+    ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived, hold, related, repeat, returning, unconfirmed,
+};
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
@@ -169,6 +171,7 @@ fn hold_or_release(
     plans.iter_mut().try_for_each(|planned| {
         publish::preview(service, planned, &order)?;
         returning::check(planned)?;
+        repeat::check(service, planned)?;
         publish::check_second_person(service, planned)?;
         publish::check_quality(service, planned)
     })?;

@@ -119,6 +119,13 @@ pub enum PublishError {
         /// The version.
         version: ObjectVersion,
     },
+    /// This version was already published with a later destroy-by time, or with none.
+    EarlierDestroyBy {
+        /// Its UUID.
+        uuid: String,
+        /// The version.
+        version: ObjectVersion,
+    },
     /// This version number was already used for a supersession notice to some recipients.
     Superseded {
         /// Its UUID.
@@ -218,6 +225,10 @@ impl Diagnostic for PublishError {
             Self::OtherContent { uuid, version } => Problem::hinted(
                 format!("object `{uuid}` was published as version {version} with different content or markings"),
                 "save it again at its source, so that it gets the next version",
+            ),
+            Self::EarlierDestroyBy { uuid, version } => Problem::hinted(
+                format!("version {version} of object `{uuid}` is published, and cannot get an earlier destroy-by time"),
+                "save it again at its source, so that it gets the next version, and publish that with this time",
             ),
             Self::Superseded { version, uuid } => Problem::hinted(
                 format!(

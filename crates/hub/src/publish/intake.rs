@@ -11,7 +11,7 @@ use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, Warning};
 use cresset_policy::Overrides;
 use cresset_policy::plan::file::PlanFile;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
@@ -19,7 +19,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::numbering::{numbered, numbered_key};
-use super::{PublishError, Publisher, related};
+use super::{PublishError, Publisher, destroy_by, related};
 use crate::catalog::ownership::own_versions;
 use crate::catalog::{VERSION_STEP, has_purpose};
 use crate::order::{EventAmendment, EventAmendments, is_matchable};
@@ -31,7 +31,7 @@ pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
 pub const EDITION_RENEWAL_S: u64 = 12 * 3_600;
 const SECRET_KEY: &str = "intake/secret";
 
-/// `--label`, `--distribution` and `--matchable`.
+/// The options that change a document or its version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IntakeOptions {
     /// The TLP for objects that state none.
@@ -40,6 +40,8 @@ pub struct IntakeOptions {
     pub distribution: Option<u8>,
     /// Whether to mark the objects for private matching. An object stored without that mark needs a new version.
     pub matchable: bool,
+    /// The requested destroy-by time. An object that is stored for longer needs a new version.
+    pub destroy_by: Option<UnixSeconds>,
 }
 
 impl IntakeOptions {
@@ -50,6 +52,8 @@ impl IntakeOptions {
             label: overrides().find_map(|overrides| overrides.label),
             distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
             matchable: plan.objects.iter().all(|object| is_matchable(&object.table)),
+            // The version for that time was assigned when the plan was made.
+            destroy_by: None,
         }
     }
 }
@@ -127,7 +131,7 @@ fn amend(
         let version = match stated {
             Some(stated) if is_overridden => version_with(service, &uuid, stated, &wanted)?,
             Some(stated) => stated,
-            None => version_of_content(service, &uuid, &secret, content, &wanted, options.matchable)?,
+            None => version_of_content(service, &uuid, &secret, content, &wanted, options)?,
         };
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
@@ -142,7 +146,8 @@ fn amend(
 pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
     let secret = secret(service)?;
     cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
-        version_of_content(service, &uuid, &secret, digest, &Overrides::default(), false).map(|version| version.0)
+        version_of_content(service, &uuid, &secret, digest, &Overrides::default(), IntakeOptions::default())
+            .map(|version| version.0)
     })
 }
 
@@ -198,12 +203,12 @@ fn version_of_content(
     secret: &[u8; 32],
     content: [u8; 32],
     wanted: &Overrides,
-    matchable: bool,
+    options: IntakeOptions,
 ) -> Result<ObjectVersion, PublishError> {
     let digest = domain::NATIVE.digest(&[&secret[..], &content[..], &codec::encode(wanted)[..]]);
     let remembered = numbered(service, uuid)?.map(|(version, of)| (version, of == digest));
     let newest = own_versions(&service.catalog, uuid)?.pop();
-    let is_marked_otherwise = newest.as_ref().is_some_and(|it| matchable && !has_purpose(it, MATCHABLE_PURPOSE));
+    let is_marked_otherwise = newest.as_ref().map_or(Ok(false), |record| lacks_marking(service, record, options))?;
     let is_due = newest.as_ref().map_or(Ok(false), |record| needs_renewal(service, record))?;
     let newest = newest.map(|record| record.object.version.0);
     // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
@@ -218,6 +223,14 @@ fn version_of_content(
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
     service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
+}
+
+/// Whether the options ask for a marking that a stored version does not have.
+fn lacks_marking(service: &Publisher, record: &ObjectRecord, options: IntakeOptions) -> Result<bool, StoreError> {
+    if options.matchable && !has_purpose(record, MATCHABLE_PURPOSE) {
+        return Ok(true);
+    }
+    options.destroy_by.map_or(Ok(false), |time| destroy_by::outlives(service, record, time))
 }
 
 /// Whether a version is an edition of a feed that is old, or has used up a quarter of its retention period.

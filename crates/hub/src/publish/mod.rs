@@ -43,6 +43,7 @@ pub(crate) mod rebuild;
 pub(crate) mod redaction;
 mod redelivery;
 mod related;
+mod repeat;
 pub mod report;
 pub(crate) mod republish;
 pub mod request;
@@ -241,6 +242,8 @@ pub struct PlannedPublish {
     pub earlier: Vec<EarlierVersionHolders>,
     /// A restore has lost the record of who got an earlier release. Known together with `earlier`.
     pub(crate) has_unknown_holders: bool,
+    /// Hubs that have more of this same version than the plan gives them. Known together with `earlier`.
+    pub(crate) remaining_holders: BTreeSet<HubId>,
     /// The earlier views that end whether or not this version arrives. Known after `preview` or [`execute`].
     pub(crate) superseded: Option<Box<SupersededViews>>,
     /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after `preview`.

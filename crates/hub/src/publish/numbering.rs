@@ -22,6 +22,11 @@ pub(super) fn numbered(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<
     }))
 }
 
+/// Forgets the content of the last assigned version, so that the same content gets the next one.
+pub(super) fn retire(service: &Publisher, uuid: &ObjectUuid, last: ObjectVersion) -> Result<(), StoreError> {
+    service.store.cursors.set_cursor(&numbered_key(uuid), &last.0.to_be_bytes())
+}
+
 pub(super) fn numbered_key(uuid: &ObjectUuid) -> String {
     format!("intake/version/{}", uuid.hyphenated())
 }

@@ -1,5 +1,7 @@
 //! Plans which hub receives which view of an object.
 
+use std::collections::BTreeSet;
+
 use cresset_interop::ParsedObject;
 use cresset_policy::plan::ReleaseOrigin;
 use cresset_policy::{Engine, Lane, Recipient, plan_release_in};
@@ -147,6 +149,7 @@ impl<'a> Planner<'a> {
             keep_at_home: false,
             earlier: Vec::new(),
             has_unknown_holders: false,
+            remaining_holders: BTreeSet::new(),
             superseded: None,
             is_kept_here: false,
         })

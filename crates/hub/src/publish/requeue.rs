@@ -51,6 +51,7 @@ pub(crate) fn review_case(
         label: overrides.label,
         distribution: overrides.distribution.map(|(_, to)| to),
         matchable: case.order.matchable,
+        destroy_by: None,
     };
     let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
     let order = PublishParameters { amendments, ..case.order.clone() };

@@ -17,7 +17,8 @@ use super::make::{ObjectLeaves, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;
 use super::supersede::{self, SupersessionNotice, SupersessionPlan};
 use super::{
-    ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived, redelivery, restriction,
+    ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived, redelivery, repeat,
+    restriction,
 };
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::is_durable;
@@ -194,6 +195,10 @@ fn prepare<'a>(
     let SupersessionPlan { keep, holders, notices, has_unknown_holders } = supersede::examine(service, planned, order)?;
     planned.has_unknown_holders = has_unknown_holders;
     planned.earlier = holders;
+    if has_versions {
+        repeat::check(service, planned)?;
+        planned.remaining_holders = repeat::remaining_holders(service, planned)?;
+    }
 
     // A recipient that has lost both must not get an outdated version without its successor.
     let is_newest = records.iter().all(|record| record.origin != service.me || record.object.version <= version);

@@ -9,7 +9,9 @@ use data_encoding::BASE64;
 
 use super::dispatch::{PublishCaller, forecast, keep_unreleased, release, release_for};
 pub use super::dispatch::{PublishMode, ReleaseRequest};
-use super::{PublishDocument, Publisher, affected, derived, destroy_by, planning, related, republish, returning};
+use super::{
+    PublishDocument, Publisher, affected, derived, destroy_by, planning, related, repeat, republish, returning,
+};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::policy::national;
@@ -94,7 +96,8 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
         self.blocking(move |service| {
             let format = service.format(order.media_type.as_deref());
-            let options = IntakeOptions { matchable: options.matchable || order.matchable, ..options };
+            let destroy_by = destroy_by::requested(&order, service.log.now());
+            let options = IntakeOptions { matchable: options.matchable || order.matchable, destroy_by, ..options };
             let (native, amendments) = intake::take_in(service, format, bytes, options, user)?;
             let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&service.catalog, inputs));
             let derived_from = pinned.transpose()?.map(Box::new);
@@ -115,6 +118,7 @@ impl Publisher {
             returning::screen(service, &mut plans, user)?;
             if plan_out || plans.len() == 1 {
                 plans.iter().try_for_each(returning::check)?;
+                plans.iter().try_for_each(|planned| repeat::check(service, planned))?;
             }
             keep_unreleased(service, &mut plans)?;
             plans.iter_mut().try_for_each(|planned| publish::preview(service, planned, &order))?;
@@ -124,7 +128,11 @@ impl Publisher {
                 let itself = Some(affected::describe(service, planned, RepublishEffect::Replaced)?);
                 let itself = itself.filter(|it| !it.withdrawn_from.is_empty() || !it.derived.is_empty());
                 let affected = itself.into_iter().chain(others.next().unwrap_or_default()).collect();
-                objects.push(PublishedObject { affected, ..planned_answer(service, planned) });
+                let mut object = PublishedObject { affected, ..planned_answer(service, planned) };
+                if let Err(error) = repeat::check(service, planned) {
+                    object.refused.get_or_insert(error.to_string());
+                }
+                objects.push(object);
             }
             let plan = if plan_out { Some(write_down(service, &plans, &order)?) } else { None };
             Ok(PublishResponse { objects, plan, hold: None })
@@ -229,7 +237,7 @@ pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Intake
         _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
     });
     let label = label.map(colour).transpose()?;
-    Ok(IntakeOptions { label, distribution: distribution.transpose()?, matchable: false })
+    Ok(IntakeOptions { label, distribution: distribution.transpose()?, ..IntakeOptions::default() })
 }
 
 fn colour(text: &str) -> Result<Tlp, ServiceError> {

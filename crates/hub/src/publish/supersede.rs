@@ -17,7 +17,7 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
 use super::holders::{VersionHolders, newest_held};
-use super::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
+use super::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked, repeat};
 use crate::catalog::has_purpose;
 use crate::catalog::ownership::{has_unknown_recipients, own_versions, release_table};
 use crate::order::PublishParameters;
@@ -56,6 +56,7 @@ pub(crate) fn preview(
     planned.is_kept_here = planned.plan.releases_nothing() && succession.has_effect();
     planned.has_unknown_holders = succession.has_unknown_holders;
     planned.earlier = succession.holders;
+    planned.remaining_holders = repeat::remaining_holders(service, planned)?;
     Ok(())
 }
 

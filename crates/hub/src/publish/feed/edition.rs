@@ -9,6 +9,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRecord;
 
 use super::comparison::{LastEdition, remember_file};
+use super::replacement::renumber_if_stricter;
 use crate::catalog::ownership::release_tables;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
@@ -69,6 +70,13 @@ impl Publisher {
             })
             .await?;
         }
+
+        // A saved plan got its version when it was made.
+        if query.plan_bytes.is_none() {
+            let order = self.order(&query)?;
+            self.blocking(move |service| renumber_if_stricter(service, uuid, &order)).await?;
+        }
+
         let (mut response, unchanged) = if is_dry_run || query.plan_bytes.or(query.policy_bytes).is_some() {
             (self.publish(user, [front, document].concat(), query).await?, false)
         } else {

@@ -2,6 +2,7 @@
 
 mod comparison;
 mod edition;
+mod replacement;
 mod suggestion;
 
 pub use edition::FeedPublisher;
