@@ -48,7 +48,12 @@ impl Default for UploadLimiter {
 impl UploadLimiter {
     /// A permit to read one document, or a busy error.
     pub fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
-        self.0.try_acquire().map_err(|_| ServiceError::busy())
+        self.0.try_acquire().map_err(|_| {
+            ServiceError::not_yet(format!(
+                "the hub is reading {UPLOADS_CONCURRENT_MAX} files at once, which is its limit"
+            ))
+            .hint("try again when one of them is done")
+        })
     }
 }
 
@@ -127,6 +132,16 @@ mod tests {
         assert_eq!(read(Body::from(vec![7; 10]), 10).await, Ok(vec![7; 10]));
         let refused = read(Body::from(vec![7; 11]), 10).await.map_err(|refusal| refusal.status);
         assert_eq!(refused, Err(413));
+    }
+
+    #[test]
+    fn the_upload_limit_is_named_as_the_cause() {
+        let limiter = UploadLimiter::default();
+        let _permits = Vec::from_iter((0..UPLOADS_CONCURRENT_MAX).map(|_| limiter.permit().unwrap()));
+
+        let error = ApiError::from(limiter.permit().unwrap_err());
+        assert_eq!((error.code, error.status), (ErrorCode::Busy, 503));
+        assert!(error.message.contains("files at once"));
     }
 
     #[tokio::test]
