@@ -35,10 +35,10 @@ pub(super) fn examine(publisher: &Publisher, changes: &[Change]) -> Result<Vec<O
     Ok(updates)
 }
 
-/// Brings the rows of one hub in line with `updates`, and returns whether it is owed any of them.
-pub(super) fn apply(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<bool, StoreError> {
+/// Brings the rows of one hub in line with `updates`.
+pub(super) fn apply(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
     // Most hubs have no rows, which spares a bulk import one look-up for each object.
-    let has_rows = !updates.is_empty() && !page(store, hub, None, 1)?.is_empty();
+    let has_rows = !updates.is_empty() && !page(store, hub, 1)?.is_empty();
 
     let mut changes = Vec::new();
     for update in updates {
@@ -52,18 +52,17 @@ pub(super) fn apply(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Resul
     if !changes.is_empty() {
         store.cursors.change_cursors(changes)?;
     }
-    Ok(updates.iter().any(|update| update.hubs.contains(hub)))
+    Ok(())
 }
 
-/// Up to `limit` objects of a hub's queue that follow `after`.
-pub(super) fn page(
-    store: &Store,
-    hub: &HubId,
-    after: Option<ObjectUuid>,
-    limit: usize,
-) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let from = after.map(|uuid| uuid.hyphenated() + "~").unwrap_or_default();
-    let rows = store.cursors.cursors_from(&format!("{ROWS}{hub}/"), &from, limit)?;
+/// Takes objects out of a hub's queue.
+pub(super) fn remove(store: &Store, hub: &HubId, objects: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
+    store.cursors.change_cursors(objects.iter().map(|uuid| (name(hub, uuid), None)))
+}
+
+/// The first `limit` objects of a hub's queue.
+pub(super) fn page(store: &Store, hub: &HubId, limit: usize) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let rows = store.cursors.cursors_from(&format!("{ROWS}{hub}/"), "", limit)?;
     Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
 }
 

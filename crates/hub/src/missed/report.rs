@@ -31,8 +31,6 @@ crate::states! {
         Waiting = "waiting",
         /// They are being released.
         Sending = "sending",
-        /// Neither the version nor a notice can be released without a person.
-        Withheld = "withheld",
     }
 }
 
@@ -47,10 +45,6 @@ impl fmt::Display for MissedUpdates {
             MissedUpdatesState::Waiting => "this hub sends them by itself as soon as it may release to that hub again",
             MissedUpdatesState::Sending => {
                 "this hub now sends the current version of each, or a notice that it is superseded"
-            }
-            MissedUpdatesState::Withheld => {
-                "it still serves earlier versions, because not even a notice may go there unattended: \
-                 publish or withdraw the objects that `cresset --json status` lists as `missed`"
             }
         };
         write!(f, "{} {} has missed updates of {objects}; {next}", self.country, self.domain)

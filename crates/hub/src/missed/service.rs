@@ -1,10 +1,9 @@
 //! Fills the queue from the change feed, and works it off for each hub that can be reached.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::{HubId, ObjectUuid, PolicyDigest};
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::log::leaf::LeafKind;
 use parking_lot::Mutex;
 
@@ -22,7 +21,6 @@ const STEP_OBJECTS: usize = 128;
 const UNSEEN_CHANGES_MAX: usize = 256;
 /// Lets a burst of changes gather into one page.
 const GATHER_PAUSE: Duration = Duration::from_millis(200);
-/// The pause after a failure. While updates are withheld, it is also how soon a new national policy is noticed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends hubs the updates that they missed, and reports what is left. Its methods block.
@@ -32,26 +30,12 @@ pub struct MissedUpdateService {
     follower: Follower,
     /// Held during a step.
     turn: Mutex<()>,
-    passes: Mutex<BTreeMap<HubId, Pass>>,
-}
-
-/// One pass over a hub's queue. What it leaves behind is tried again when the queue, the membership or the policy changes.
-#[derive(Clone)]
-struct Pass {
-    membership: Arc<MembershipSnapshot>,
-    bundles: Vec<PolicyDigest>,
-    /// The last object that was tried.
-    after: Option<ObjectUuid>,
-    /// Whether rows were added meanwhile, possibly before `after`.
-    has_new_rows: bool,
-    has_withheld: bool,
-    is_finished: bool,
 }
 
 impl MissedUpdateService {
     pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
         let follower = Follower::new(publisher.catalog.clone(), "missed-updates");
-        Self { publisher, lifecycle, follower, turn: Mutex::default(), passes: Mutex::default() }
+        Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
 
     /// What each hub is owed.
@@ -64,7 +48,7 @@ impl MissedUpdateService {
         let snapshot = publisher.membership.snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut objects = queue::page(&publisher.store, &hub.id, None, COUNTED_MAX)?;
+            let mut objects = queue::page(&publisher.store, &hub.id, COUNTED_MAX)?;
             for update in &unseen {
                 if update.hubs.contains(&hub.id) {
                     objects.insert(update.uuid);
@@ -98,11 +82,10 @@ impl MissedUpdateService {
     }
 
     fn state(&self, hub: &HubId) -> MissedUpdatesState {
-        let pass = self.current_pass(hub);
-        if !pass.membership.may_receive(hub) || self.publisher.check_ready().is_err() {
+        if !self.publisher.membership.snapshot().may_receive(hub) || self.publisher.check_ready().is_err() {
             return MissedUpdatesState::Waiting;
         }
-        if pass.is_finished && pass.has_withheld { MissedUpdatesState::Withheld } else { MissedUpdatesState::Sending }
+        MissedUpdatesState::Sending
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
@@ -113,14 +96,10 @@ impl MissedUpdateService {
             self.publisher.log.urgency.stand_aside().await;
             match cresset_tasks::block_in_place(|| self.advance()) {
                 Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => {
-                    let has_withheld = self.passes.lock().values().any(|pass| pass.has_withheld);
-                    tokio::select! {
-                        _ = membership.changed() => {}
-                        _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
-                        () = tokio::time::sleep(RETRY_PAUSE), if has_withheld => {}
-                    }
-                }
+                Ok(false) => tokio::select! {
+                    _ = membership.changed() => {}
+                    _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
+                },
                 Err(error) => {
                     if error.message != last_error {
                         tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
@@ -146,64 +125,41 @@ impl MissedUpdateService {
             return Ok(has_more);
         }
 
-        for hub in publisher.membership.snapshot().roster.hubs() {
-            let mut pass = self.current_pass(&hub.id);
-            if !pass.is_finished && pass.membership.may_receive(&hub.id) {
-                self.send_page(&hub.id, &mut pass)?;
-                has_more |= !pass.is_finished || pass.has_new_rows;
-            }
-            self.passes.lock().insert(hub.id, pass);
+        let snapshot = publisher.membership.snapshot();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| snapshot.may_receive(&hub.id)) {
+            has_more |= self.send_page(&hub.id, &snapshot)?;
         }
         Ok(has_more)
     }
 
     fn enqueue(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
         for hub in self.publisher.membership.snapshot().roster.hubs() {
-            if queue::apply(&self.publisher.store, &hub.id, updates)?
-                && let Some(pass) = self.passes.lock().get_mut(&hub.id)
-            {
-                pass.has_new_rows = true;
-            }
+            queue::apply(&self.publisher.store, &hub.id, updates)?;
         }
         Ok(())
     }
 
-    /// A hub's last pass, or a new one if that is out of date.
-    fn current_pass(&self, hub: &HubId) -> Pass {
-        let membership = self.publisher.membership.snapshot();
-        let bundles = self.publisher.policy.current().bundles().to_vec();
-        if let Some(pass) = self.passes.lock().get(hub)
-            && Arc::ptr_eq(&pass.membership, &membership)
-            && pass.bundles == bundles
-            && !(pass.is_finished && pass.has_new_rows)
-        {
-            return pass.clone();
-        }
-        Pass { membership, bundles, after: None, has_new_rows: false, has_withheld: false, is_finished: false }
-    }
-
-    fn send_page(&self, hub: &HubId, pass: &mut Pass) -> Result<(), ServiceError> {
+    /// Works off the start of a hub's queue, and returns whether there was anything.
+    fn send_page(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = queue::page(&publisher.store, hub, pass.after, STEP_OBJECTS)?;
+        let objects = queue::page(&publisher.store, hub, STEP_OBJECTS)?;
         if objects.is_empty() {
-            pass.is_finished = true;
-            return Ok(());
+            return Ok(false);
         }
 
-        self.check_ready(pass)?;
+        self.check_ready(snapshot)?;
         resend::send_versions(publisher, &objects)?;
-        self.check_ready(pass)?;
-        let mut untold = resend::send_notices(publisher, &objects)?;
 
-        pass.after = objects.last().copied();
-        pass.has_withheld |= untold.values().any(|hubs| hubs.contains(hub));
-        let left = objects.into_iter().map(|uuid| OwedUpdate { uuid, hubs: untold.remove(&uuid).unwrap_or_default() });
-        queue::apply(&publisher.store, hub, &Vec::from_iter(left))?;
-        Ok(())
+        self.check_ready(snapshot)?;
+        resend::send_notices(publisher, &objects)?;
+
+        self.check_ready(snapshot)?;
+        queue::remove(&publisher.store, hub, &objects)?;
+        Ok(true)
     }
 
     /// Fails unless this hub may release, and its catalog shows every version and withdrawal in its log.
-    fn check_ready(&self, pass: &Pass) -> Result<(), ServiceError> {
+    fn check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
         publisher.under_way.wait_for_current();
         publisher.check_may_publish()?;
@@ -215,8 +171,8 @@ impl MissedUpdateService {
         let sync = &self.lifecycle.sync;
         while sync.withdrawals.follow(&sync.ingest.intake)? {}
 
-        // A hub that has just returned must be offered the version before it gets a notice.
-        if !Arc::ptr_eq(&pass.membership, &publisher.membership.snapshot()) {
+        // A hub that has just returned must be offered the version before a notice, and one that was just blocked got neither.
+        if !Arc::ptr_eq(snapshot, &publisher.membership.snapshot()) {
             return Err(PublishError::RosterChanged.into());
         }
         Ok(())

@@ -5,7 +5,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::sync::envelope_queue::EnvelopeQueue;
 use cresset_tasks::block_in_place;
 
-use super::MissedUpdatesState::{self, Waiting, Withheld};
+use super::MissedUpdatesState::{self, Waiting};
 use crate::ingest;
 use crate::log::two_person::OperatorApproval;
 use crate::policy::national::{self, NationalPolicyProposal};
@@ -90,7 +90,7 @@ async fn an_unblocked_holder_gets_the_version_that_was_meant_for_it_or_else_a_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notice_outlasts_the_emergency_stop_a_restart_and_a_rule_against_it() {
+async fn a_notice_outlasts_the_emergency_stop_and_a_restart() {
     let (hub, ee) = hubs().await;
     publish(&hub.services, 1, 100, "tlp:amber", Some("EE")).await;
     order(&hub.services, |restrictions, decision| restrictions.releases = Some(decision));
@@ -100,14 +100,26 @@ async fn a_notice_outlasts_the_emergency_stop_a_restart_and_a_rule_against_it() 
     let at = &hub.services;
     assert_eq!(settle(at), [("EE".into(), 1, Waiting)]);
 
-    let not_to_ee = r#"forbid (principal, action == Action::"release", resource) when { principal.country == "EE" };"#;
-    adopt(at, not_to_ee);
     order(at, |restrictions, _| restrictions.releases = None);
-    assert_eq!(settle(at), [("EE".into(), 1, Withheld)]);
-
-    adopt(at, &not_to_ee.replace("EE", "LU"));
     assert_eq!(settle(at), []);
     assert_eq!(served(at, &ee, id(1)), Some(199));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_may_not_even_get_a_notice_stops_serving_its_version() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    publish(at, 1, 100, "tlp:green", None).await;
+    block(at, ee.log.me);
+    publish(at, 1, 200, "tlp:green", None).await;
+    assert_eq!(served(at, &ee, id(1)), Some(100));
+
+    adopt(at, r#"forbid (principal, action == Action::"release", resource) when { principal.country == "EE" };"#);
+    unblock(at, ee.log.me);
+    assert_eq!(settle(at), []);
+    while !block_in_place(|| at.withdrawals.log_supersessions()).unwrap() {}
+    assert_eq!(served(at, &ee, id(1)), None);
+    assert!(at.catalog.current(&id(1)).unwrap().live().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

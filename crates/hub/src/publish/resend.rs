@@ -6,16 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::ParsedObject;
 use cresset_policy::Overrides;
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
 
 use super::behind::{HubsBehind, released_classes};
 use super::rounds::execute_notices;
 use super::stored::stored_object;
 use super::supersede::{SupersessionPlan, notice_version};
-use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked, returning};
-use crate::catalog::ownership::own_versions;
+use super::{
+    EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked,
+    returning,
+};
+use crate::catalog::superseded::SupersededScope;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
 
@@ -92,11 +94,8 @@ fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Planned
     Ok(Some(planned))
 }
 
-/// Tells the hubs that are still behind that their version is superseded. Returns those that go on serving it, by object.
-pub(crate) fn send_notices(
-    service: &Publisher,
-    objects: &BTreeSet<ObjectUuid>,
-) -> Result<BTreeMap<ObjectUuid, BTreeSet<HubId>>, PublishError> {
+/// Tells the reachable hubs that are still behind that their version is superseded.
+pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
     // A concurrent publish could otherwise give a hub a notice and a view under one version.
     let _locked = service.under_way.enter(objects.clone());
 
@@ -110,15 +109,14 @@ pub(crate) fn send_notices(
     }
     let refused = refused(execute_notices(service, notices))?;
 
-    let mut untold = BTreeMap::<ObjectUuid, BTreeSet<HubId>>::new();
-    for (uuid, holders) in holders {
-        if holders.notified && !refused.contains(&uuid) {
-            continue;
+    let snapshot = service.membership.snapshot();
+    for (uuid, mut holders) in holders {
+        holders.hubs.retain(|hub| snapshot.may_receive(hub));
+        if !holders.hubs.is_empty() && (!holders.notified || refused.contains(&uuid)) {
+            supersede_in_log(service, uuid, &holders)?;
         }
-        let retracted = retracted_from(service, &uuid, holders.version)?;
-        untold.entry(uuid).or_default().extend(holders.hubs.iter().filter(|hub| !retracted.contains(hub)));
     }
-    Ok(untold)
+    Ok(())
 }
 
 fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
@@ -142,24 +140,20 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
     Ok(plan)
 }
 
-/// The hubs from which a version was withdrawn while this hub kept its copy. Such a withdrawal erases the view's envelope.
-fn retracted_from(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    version: ObjectVersion,
-) -> Result<BTreeSet<HubId>, StoreError> {
-    let mut copies = own_versions(&service.catalog, uuid)?;
-    copies.retain(|copy| copy.object.version == version && copy.standing == ObjectStatus::Own);
+/// Orders the leaves that supersede a version at hubs to which not even a notice may be released. Policy does not apply to them.
+fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
+    let empty = SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None };
+    let mut scope = SupersededScope::decided(&service.store, &uuid)?.unwrap_or(empty);
 
-    let mut hubs = BTreeSet::new();
-    for view in service.catalog.views_of_all(&copies)? {
-        if let Some(digest) = view.envelope
-            && service.store.envelopes.is_erased(&digest)?
-        {
-            hubs.extend(view.hubs);
-        }
+    scope.here = scope.here.max(holders.version);
+    for hub in &holders.hubs {
+        let last = scope.hubs.entry(*hub).or_insert(holders.version);
+        *last = holders.version.max(*last);
     }
-    Ok(hubs)
+
+    service.store.cursors.change_cursors([scope.decided_row()])?;
+    service.superseding.notify_one();
+    Ok(())
 }
 
 /// The objects that were refused for good. Fails if any is worth another attempt.

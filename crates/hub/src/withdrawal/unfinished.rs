@@ -66,7 +66,7 @@ impl Withdrawals {
     }
 
     /// Returns whether every decision is in the log now.
-    fn log_supersessions(&self) -> Result<bool, ServiceError> {
+    pub(crate) fn log_supersessions(&self) -> Result<bool, ServiceError> {
         let scopes = SupersededScope::unfinished(&self.store, &self.log.id)?;
         if !scopes.is_empty() && !self.has_followed_own_log()? {
             self.arrived.notify_one();
