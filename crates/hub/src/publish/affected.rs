@@ -22,7 +22,8 @@ pub(super) fn describe(
     let object = &planned.parsed.object;
     let stored = own_versions(&service.catalog, &object.uuid)?;
     let is_new = stored.last().is_some_and(|newest| newest.object.version < object.version);
-    let earlier = if is_new { narrowing::versions_before(&service.catalog, &object.uuid, object.version)? } else { Vec::new() };
+    let earlier =
+        if is_new { narrowing::versions_before(&service.catalog, &object.uuid, object.version)? } else { Vec::new() };
     let hubs = narrowing::hubs(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
     let derived = if is_new { withdrawn_with(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
     Ok(AffectedObject {
