@@ -28,7 +28,13 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
         .brake(OPERATOR, EmergencyStopRequest::Block { hub: "EE".into(), reason: "a stolen key".into() })
         .unwrap();
 
-    let request = WithdrawRequest { object: EVENT.into(), class: "error".into(), reason: "wrong".into(), now: false };
+    let request = WithdrawRequest {
+        object: EVENT.into(),
+        class: "error".into(),
+        reason: "wrong".into(),
+        now: false,
+        dry_run: false,
+    };
     let answer = cresset_tasks::block_in_place(|| control.recalls.withdraw(OPERATOR, request)).unwrap();
     assert_eq!(
         json!(answer.undelivered),

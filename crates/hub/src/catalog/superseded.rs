@@ -96,6 +96,9 @@ pub(crate) struct SupersededScope {
     /// Versions that went to nobody, and need a leaf because no peer can give their successor back.
     #[n(3)]
     pub(crate) unshared: Option<ObjectVersion>,
+    /// At other hubs, in direct views only, because a public leaf would show that the object has a TLP:RED part.
+    #[n(4)]
+    pub(crate) direct: BTreeMap<HubId, ObjectVersion>,
 }
 
 impl SupersededScope {
@@ -131,6 +134,9 @@ impl SupersededScope {
         for (hub, version) in &earlier.hubs {
             self.hubs.entry(*hub).or_insert(self.here.min(*version));
         }
+        for (hub, version) in &earlier.direct {
+            self.direct.entry(*hub).or_insert(self.here.min(*version));
+        }
         self.unshared = self.unshared.or(earlier.unshared.min(Some(self.here)));
     }
 
@@ -139,10 +145,16 @@ impl SupersededScope {
         self.hubs.iter().filter(|(_, last)| **last >= version).map(|(hub, _)| *hub).collect()
     }
 
+    /// The hubs at which the direct views of a version are superseded.
+    fn direct_hubs_of(&self, version: ObjectVersion) -> BTreeSet<HubId> {
+        self.hubs.iter().chain(&self.direct).filter(|(_, last)| **last >= version).map(|(hub, _)| *hub).collect()
+    }
+
     /// Whether a version may need leaves under this scope that it did not need under `other`.
     pub(crate) fn exceeds(&self, other: &Self, version: ObjectVersion) -> bool {
         let adds_unshared = self.unshared >= Some(version) && other.unshared < Some(version);
-        adds_unshared || !self.hubs_of(version).is_subset(&other.hubs_of(version))
+        let adds_direct = !self.direct_hubs_of(version).is_subset(&other.direct_hubs_of(version));
+        adds_unshared || adds_direct || !self.hubs_of(version).is_subset(&other.hubs_of(version))
     }
 
     /// Whether a view needs a leaf. Unknown recipients may be any hub.
@@ -151,7 +163,7 @@ impl SupersededScope {
             return self.unshared >= Some(view.version);
         }
 
-        let hubs = self.hubs_of(view.version);
+        let hubs = if view.is_direct { self.direct_hubs_of(view.version) } else { self.hubs_of(view.version) };
         if view.hubs.is_empty() { !hubs.is_empty() } else { !hubs.is_disjoint(&view.hubs) }
     }
 }

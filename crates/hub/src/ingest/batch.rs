@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::log::slot::ReceiptOutcome;
+use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
@@ -183,9 +184,14 @@ impl<'a> IngestBatch<'a> {
         let objects = pending.iter().filter(|reception| reception.object.is_some()).count() as u64;
         let grants = pending.iter().filter(|reception| reception.audience_key.is_some());
         let granting: BTreeSet<LogId> = grants.map(|reception| reception.log).collect();
+        let records = pending.iter().filter_map(|reception| Some(&reception.object.as_ref()?.record));
+        let held = Vec::from_iter(records.filter(|it| it.standing == ObjectStatus::Held).map(|it| it.object));
+
         // Store sightings first. Otherwise a crash in between would lose them, because their objects would count as known.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
+        held.iter().try_for_each(|version| self.ingest.withdrawals.examine_successor(version))?;
+
         // Retry all rows that wait for a key in a log that has just granted one.
         granting
             .iter()

@@ -21,7 +21,11 @@ impl IngestBatch<'_> {
 
         // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
         let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
-        if matches!(outcome, Ok(IngestOutcome::Held | IngestOutcome::Refused) | Err(ReceiveError::ReviewFull)) {
+        if matches!(outcome, Ok(IngestOutcome::Held)) {
+            // Derived objects are examined once the batch has stored it.
+            let successor = self.prepare_successor(received, &share)?;
+            self.ingest.withdrawals.record_successor(&successor, &share.marking)?;
+        } else if matches!(outcome, Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull)) {
             self.supersede_by(received, &share)?;
         }
         if let Some(object) = &mut decided.object
@@ -45,6 +49,15 @@ impl IngestBatch<'_> {
     }
 
     fn supersede_by(&mut self, received: &ReceivedEnvelope, share: &PublishShare) -> Result<(), StoreError> {
+        let successor = self.prepare_successor(received, share)?;
+        self.ingest.withdrawals.hide_predecessors(&successor, &share.marking)
+    }
+
+    fn prepare_successor(
+        &mut self,
+        received: &ReceivedEnvelope,
+        share: &PublishShare,
+    ) -> Result<ObjectRef, StoreError> {
         // A predecessor in this batch must be stored before it can be hidden.
         let mut pending = self.pending.iter().filter_map(|reception| reception.object.as_ref());
         if pending.any(|object| object.record.object.uuid == share.uuid) {
@@ -52,8 +65,6 @@ impl IngestBatch<'_> {
             self.uuids.insert(share.uuid);
         }
 
-        let successor =
-            ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
-        self.ingest.withdrawals.hide_predecessors(&successor, &share.marking)
+        Ok(ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index })
     }
 }

@@ -83,7 +83,7 @@ use tokio::sync::Notify;
 use crate::benign::BenignValueService;
 use crate::catalog::Catalog;
 use crate::catalog::lineage::LineageSource;
-use crate::catalog::superseded::SupersededViews;
+use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
 use crate::membership::Membership;
@@ -200,6 +200,8 @@ pub struct Publisher {
     pub(crate) under_way: ObjectLocks,
     /// Notified when a supersession is journaled whose leaves are not all in the log yet.
     pub(crate) superseding: Notify,
+    /// The supersessions that could not be journaled yet.
+    pub(crate) unjournaled: Mutex<BTreeMap<ObjectUuid, SupersededScope>>,
     /// Held from the comparison of an edition with the last one until its release.
     pub(crate) editions: tokio::sync::Mutex<()>,
     /// Caches and progress for propagating markings between STIX documents.

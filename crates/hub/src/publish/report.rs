@@ -31,6 +31,14 @@ pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> P
     if answer.refused.is_none() {
         answer.queued = service.queued(planned);
     }
+    if service.unjournaled.lock().contains_key(&planned.plan.object) {
+        answer.warnings.push(
+            "the journal does NOT record yet that its earlier versions are superseded, so a restore could bring them back; \
+             check the disks of the database and of `fence_dir`, and keep the hub running, since it retries"
+                .to_owned(),
+        );
+    }
+
     let command = answer.not_released.as_mut().and_then(|why| why.command.as_mut());
     if let Some(command) = command.filter(|command| command.contains(" ID "))
         && let Ok(Some(number)) = review::open_number(&service.review, &planned.plan.object)

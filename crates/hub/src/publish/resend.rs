@@ -5,11 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::ParsedObject;
-use cresset_policy::Overrides;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_policy::{Addressing, Overrides};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, ObjectUuid};
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
 
-use super::behind::{HubsBehind, released_classes};
+use super::behind::HubsBehind;
 use super::rounds::execute_notices;
 use super::stored::stored_object;
 use super::supersede::{SupersessionPlan, notice_version};
@@ -17,12 +19,37 @@ use super::{
     EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked,
     returning,
 };
+use crate::catalog::Cursor;
 use crate::catalog::superseded::SupersededScope;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
 
 /// Memory for versions that are released together. The one that exceeds it ends the batch.
 const BATCH_BYTES: u64 = 4 << 20;
+/// The row with the size of each log when this hub first ran a release that sends missed versions.
+const UPGRADE_ROW: &str = "resend/log-sizes";
+
+/// Records, once, where the publishes of releases up to 0.4.0 end. Their operators did not expect them to go out later.
+pub(crate) fn note_upgrade(service: &Publisher) -> Result<(), StoreError> {
+    let store = &service.store;
+    if store.is_read_only() || store.cursors.cursor(UPGRADE_ROW)?.is_some() {
+        return Ok(());
+    }
+
+    let mut sizes = BTreeMap::new();
+    if service.catalog.head()? != Cursor::START {
+        for log in store.logs.logs()? {
+            sizes.insert(log.id, store.logs.log_size(&log.id)?.0);
+        }
+    }
+    store.cursors.set_cursor(UPGRADE_ROW, &codec::encode(&sizes))
+}
+
+fn predates_upgrade(service: &Publisher, copy: &ObjectRef) -> Result<bool, StoreError> {
+    let row = service.store.cursors.cursor(UPGRADE_ROW)?;
+    let sizes: Option<BTreeMap<LogId, u64>> = row.and_then(|row| minicbor::decode(&row).ok());
+    Ok(sizes.is_none_or(|sizes| sizes.get(&copy.log).is_some_and(|size| copy.index.0 < *size)))
+}
 
 /// Releases the newest version of each object again, if that reaches a holder that was left out. Fails only for passing causes.
 pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
@@ -63,6 +90,11 @@ fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Planned
 
     let Some(table) = behind.tables.iter().rfind(|table| !table.is_history()) else { return Ok(None) };
     let copy = behind.newest.object;
+    // Only the policy of that time can say what the hub would have got.
+    if table.bundles != engine.bundles() || predates_upgrade(service, &copy)? {
+        return Ok(None);
+    }
+
     let Some(view) = service.catalog.open_if_readable(&copy)? else { return Ok(None) };
     let Some(mut object) = stored_object(service, &view, table) else { return Ok(None) };
     // If the default label of its source has changed, the object no longer matches its root, and is refused.
@@ -80,15 +112,20 @@ fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Planned
 
     let parsed = ParsedObject { object, warnings: Vec::new() };
     let Some(mut planned) = plan_as_marked(service, parsed, &order)?.pop() else { return Ok(None) };
+    if !behind.may_resend(&engine, &planned.plan.audit) {
+        // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
+        let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
+        let to = hubs.filter(|hub| !behind.meant_for(&engine, hub).is_empty()).collect();
+        order.addressing = Addressing { to, only: true, ..Addressing::default() };
+
+        let Some(narrower) = plan_as_marked(service, planned.parsed, &order)?.pop() else { return Ok(None) };
+        planned = narrower;
+    }
     planned.seed = view.seed().cloned();
 
-    // A release decides on every hub. It must not give more than was meant to one that has joined since, or lift an embargo.
     let audit = &planned.plan.audit;
-    let mut recipients = audit.recipients.iter().enumerate();
-    let is_as_meant =
-        recipients.all(|(at, to)| released_classes(audit, at).is_subset(&behind.meant_for(&engine, &to.hub)));
     let is_useful = planned.plan.views.iter().flat_map(|view| &view.hubs).any(|hub| left_out.contains(hub));
-    if !is_as_meant || !is_useful || audit.needs_second_person() {
+    if !behind.may_resend(&engine, audit) || !is_useful || audit.needs_second_person() {
         return Ok(None);
     }
     Ok(Some(planned))
@@ -123,10 +160,16 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
     let newest = behind.newest.object;
     let format = service.format(Some(&behind.newest.format));
 
+    let left_out = behind.left_out(&service.policy.current());
+    if left_out.iter().any(|hub| service.membership.snapshot().may_receive(hub)) {
+        tracing::warn!(object = %newest.uuid.hyphenated(), "a missed version is not sent unattended; publish it again");
+    }
+
     let mut plan = SupersessionPlan::default();
     for holders in behind.holders.iter().filter(|holders| holders.is_served) {
-        // Without the record of its release, these hubs may have the version whose number the notice would take.
-        if behind.tables.is_empty() && notice_version(holders.version, newest.version) == newest.version {
+        // A notice must not take the number of a version that these hubs may have, or that an operator may still send them.
+        let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(&left_out);
+        if needs_number && notice_version(holders.version, newest.version) == newest.version {
             plan.leave_untold(holders);
             continue;
         }
@@ -142,7 +185,8 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
 
 /// Orders the leaves that supersede a version at hubs to which not even a notice may be released. Policy does not apply to them.
 fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
-    let empty = SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None };
+    let empty =
+        SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new() };
     let mut scope = SupersededScope::decided(&service.store, &uuid)?.unwrap_or(empty);
 
     scope.here = scope.here.max(holders.version);

@@ -399,9 +399,9 @@ impl<'a> AppendPipeline<'a> {
         // Wait for the last response first, so that this thread is woken only once.
         for (place, published, answer) in self.under_way.pop_front().into_iter().flatten().rev() {
             let answer = answer.recv().unwrap_or(AppendResponse::Unavailable);
-            // The log has the same fact, so a restriction does not fail for its second copy.
+            // The version is published by now, so the response warns instead of failing.
             if let Err(error) = restriction::remember(self.service, &published.planned, &answer) {
-                tracing::error!(%error, "cannot journal that a version is superseded; make a backup");
+                tracing::error!(%error, "cannot journal that a version is superseded; check the disks");
             }
             self.is_stuck |=
                 matches!(answer, AppendResponse::Busy | AppendResponse::Refused(_) | AppendResponse::Unavailable);

@@ -349,6 +349,7 @@ impl HubServices {
             outbox_indexes: Default::default(),
             under_way: Default::default(),
             superseding: Notify::new(),
+            unjournaled: Default::default(),
             editions: Default::default(),
             related: Default::default(),
         });

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::annotation::is_annotation;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
@@ -28,7 +28,7 @@ use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, lackin
 const QUEUED: &str = "withdrawal/cascade/";
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/cascade-feed";
-/// Key of a row that exists once the feed was rewound, to discover the inputs of what earlier releases stored.
+/// Key of the time at which the feed was rewound, to discover the inputs of what earlier releases stored.
 const REWOUND: &str = "withdrawal/cascade-rewound";
 /// Key prefix for the received copies that name a parent which this hub has not opened yet.
 const EARLY: &str = "withdrawal/cascade-early/";
@@ -124,7 +124,7 @@ impl Withdrawals {
         let follower = Follower::with_key(catalog.clone(), FEED);
         if self.store.cursors.cursor(REWOUND)?.is_none() {
             follower.set_position(Cursor::START)?;
-            self.store.cursors.set_cursor(REWOUND, &[1])?;
+            self.store.cursors.change_cursors([rows::put(REWOUND.to_owned(), &self.log.now())])?;
         }
 
         follower.advance(|changes| {
@@ -259,11 +259,41 @@ impl Withdrawals {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(RaisedParts::since(catalog, &dependent.source, among, now)?),
             };
-            if raised.restrict(catalog, &dependent.record, now)? || self.lacks_container_marking(&dependent)? {
-                self.take_back(&dependent, Class::SourceProtection, INPUT_RESTRICTED)?;
+            if let Some(class) = self.restriction_of_input(&dependent, raised)? {
+                self.take_back(&dependent, class, INPUT_RESTRICTED)?;
             }
         }
         Ok(())
+    }
+
+    /// The class in which a later version of its input takes a dependent back. A mere assumption hides it, and destroys nothing.
+    fn restriction_of_input(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<Option<Class>, StoreError> {
+        if self.lacks_container_marking(dependent)? {
+            return Ok(Some(Class::SourceProtection));
+        }
+
+        let catalog = &self.publisher.catalog;
+        let now = self.log.now();
+        if !raised.restrict(catalog, &dependent.record, now)? {
+            return Ok(None);
+        }
+
+        let is_confirmed = raised.confirmed().restrict(catalog, &dependent.record, now)?;
+        let destroys = is_confirmed && !self.predates_upgrade(dependent)?;
+        Ok(Some(if destroys { Class::SourceProtection } else { Class::Error }))
+    }
+
+    /// Whether an earlier release stored a dependent and all versions of its input, so that no plan has shown this effect.
+    fn predates_upgrade(&self, dependent: &Dependent) -> Result<bool, StoreError> {
+        let upgraded: UnixSeconds = rows::get(&self.store, REWOUND)?.unwrap_or_else(|| self.log.now());
+        if dependent.record.stored >= upgraded {
+            return Ok(false);
+        }
+
+        // Sending a version again stores another copy of it.
+        let copies = self.store.catalog.object_records(&dependent.source.uuid)?;
+        let newest_then = copies.iter().filter(|copy| copy.stored < upgraded).map(|copy| copy.object.version).max();
+        Ok(copies.iter().all(|copy| Some(copy.object.version) <= newest_then))
     }
 
     fn withdrawal_of_input(&self, Dependent { record, source, .. }: &Dependent) -> Result<Option<Class>, StoreError> {

@@ -23,6 +23,9 @@ pub(super) struct RecentWithdrawals {
     /// Envelopes that this hub only relays.
     #[n(1)]
     envelopes: Vec<UnixSeconds>,
+    /// Relayed envelopes of the class error, which include superseded ones. Absent in the rows of releases up to 0.4.0.
+    #[n(2)]
+    corrections: Option<Vec<UnixSeconds>>,
 }
 
 impl RecentWithdrawals {
@@ -30,11 +33,13 @@ impl RecentWithdrawals {
         let mut recent: Self = rows::get(store, &format!("{RECENT}{origin}"))?.unwrap_or_default();
         recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
         recent.envelopes.retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
+        recent.corrections.get_or_insert_default().retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
         Ok(recent)
     }
 
     pub(super) fn count(&mut self, case: &WithdrawalCase, now: UnixSeconds) {
         match &case.object {
+            None if case.class.0 == Class::Error => push(self.corrections.get_or_insert_default(), now),
             None => push(&mut self.envelopes, now),
             Some(object)
                 if case.class.0 != Class::Error && self.objects.iter().all(|(_, uuid)| *uuid != object.uuid) =>
@@ -54,6 +59,9 @@ impl RecentWithdrawals {
     pub(super) fn stops(&self, case: &WithdrawalCase, log_size: u64) -> bool {
         match case.object {
             Some(_) => case.class.0 != Class::Error && self.is_mass(log_size),
+            None if case.class.0 == Class::Error => {
+                self.corrections.as_ref().map_or(0, Vec::len) as u64 > limit(log_size)
+            }
             None => self.envelopes.len() as u64 > limit(log_size),
         }
     }

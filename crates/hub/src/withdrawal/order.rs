@@ -76,6 +76,23 @@ impl Withdrawals {
         Ok(self.publisher.catalog.views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
     }
 
+    /// What [`Self::withdraw`] would cover. Changes nothing.
+    pub fn preview(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
+        let records = self.publisher.catalog.own_copies(uuid)?;
+        if records.is_empty() {
+            return Err(self.not_withdrawable(uuid)?);
+        }
+
+        let views = self.publisher.catalog.views_of_all(&records)?;
+        Ok(LocalWithdrawalOutcome {
+            versions: BTreeSet::from_iter(records.iter().map(|record| record.object.version)).len(),
+            may_lack_hubs: views.iter().any(|view| view.is_release_lost),
+            hubs: views.into_iter().flat_map(|view| view.hubs).collect(),
+            is_repeated: false,
+            is_signed: false,
+        })
+    }
+
     /// Withdraws all versions of a local object and cancels its held publishes. Only a newer version can be published afterwards.
     pub fn withdraw(&self, order: &LocalWithdrawalRequest) -> Result<LocalWithdrawalOutcome, ServiceError> {
         self.withdraw_up_to(order, ObjectVersion(u64::MAX))

@@ -14,9 +14,15 @@ use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::superseded::{self, SupersededScope, UnservedSuccessor};
 
 impl Withdrawals {
-    /// Hides the predecessors of a received version that is held, refused or unreadable, including those that arrive later.
+    /// Hides the predecessors of a received version that is refused or unreadable, including those that arrive later.
     /// The caller holds the ingest lock.
     pub(crate) fn hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
+        self.record_successor(successor, marking)?;
+        self.examine_successor(successor)
+    }
+
+    /// The first half of [`Self::hide_predecessors`], which leaves derived objects alone.
+    pub(crate) fn record_successor(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, index } = *successor;
         let snapshot = self.log.membership.snapshot();
         let Some(origin) = snapshot.roster.hub_by_log(&log).map(|hub| hub.id) else { return Ok(()) };
@@ -34,8 +40,20 @@ impl Withdrawals {
 
         let mut update = WithdrawalBatch::default();
         self.hide_up_to(origin, &uuid, last, &mut update)?;
-        self.restrict_derived(origin, &uuid, None, &mut update)?;
+        self.apply_if_any(update)
+    }
 
+    /// The second half. A version that is held for review must be stored first, so that it can be compared.
+    pub(crate) fn examine_successor(&self, successor: &ObjectRef) -> Result<(), StoreError> {
+        let snapshot = self.log.membership.snapshot();
+        let Some(origin) = snapshot.roster.hub_by_log(&successor.log) else { return Ok(()) };
+
+        let mut update = WithdrawalBatch::default();
+        self.restrict_derived(origin.id, &successor.uuid, None, &mut update)?;
+        self.apply_if_any(update)
+    }
+
+    fn apply_if_any(&self, update: WithdrawalBatch) -> Result<(), StoreError> {
         // Most objects are new, and must not cost a synced write each.
         if !update.standings.is_empty() || !update.cursors.is_empty() {
             self.store.update(update)?;
@@ -45,7 +63,9 @@ impl Withdrawals {
     }
 
     /// Queues what was derived from an object whose next version was not admitted. If the log says that this version restricts
-    /// something, it may be any part. `logged` is the newest version that `update` records as superseded by a leaf.
+    /// something and it cannot be compared, that may be any part.
+    ///
+    /// `logged` is the newest version that `update` records as superseded by a leaf.
     pub(super) fn restrict_derived(
         &self,
         origin: HubId,
@@ -55,7 +75,10 @@ impl Withdrawals {
     ) -> Result<(), StoreError> {
         let versions = self.publisher.catalog.versions(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
-        if UnservedSuccessor::of(&self.store, &newest.object)?.is_none() {
+        let successor = UnservedSuccessor::of(&self.store, &newest.object)?;
+        // The next version of a blocked origin waits unopened.
+        let is_cut_off = origin != self.log.me && !self.log.membership.snapshot().may_receive(&origin);
+        if successor.is_none() && !is_cut_off {
             return Ok(());
         }
 
@@ -65,14 +88,19 @@ impl Withdrawals {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => false,
             Err(error) => return Err(error),
         };
-        if !has_ended && logged < Some(newest.object.version) {
+        let is_restricted = has_ended || logged >= Some(newest.object.version);
+
+        let copies = self.store.catalog.object_records(uuid)?;
+        let mut readable = copies.iter().filter(|copy| copy.origin == origin && copy.data_key.is_some());
+        let is_stored = successor.is_some_and(|next| readable.any(|copy| copy.object.version == next.version));
+        if !is_restricted || (is_stored && !is_cut_off) {
             cascade::queue_examination(uuid, update);
             return Ok(());
         }
 
         for source in versions.iter().map(LineageSource::of) {
             if lineage::withdrawal_of(&self.store, &source)?.is_none() {
-                cascade::queue(&source, Class::SourceProtection, update);
+                cascade::queue(&source, Class::Error, update);
             }
         }
         Ok(())

@@ -11,7 +11,7 @@ use super::order::LEAVES_PER_APPEND;
 use crate::catalog::superseded::SupersededScope;
 use crate::error::ServiceError;
 use crate::log::supersession;
-use crate::publish::restriction::{leaves_for, unlogged_views};
+use crate::publish::restriction::{leaves_for, remember_again, unlogged_views};
 use crate::review::{self, ReviewQueueCase};
 
 /// The pause while the local log is being recovered, or cannot be signed.
@@ -50,8 +50,11 @@ impl Withdrawals {
                 && let Some(record) = self.store.objects.object(&held.object)?
                 && let Ok(marking) = minicbor::decode(&record.marking)
             {
-                self.hide_predecessors(&held.object, &marking)?;
+                self.record_successor(&held.object, &marking)?;
             }
+
+            // A crash may have come between storing it and this step.
+            self.examine_successor(&held.object)?;
         }
         Ok(())
     }
@@ -67,6 +70,8 @@ impl Withdrawals {
 
     /// Returns whether every decision is in the log now.
     pub(crate) fn log_supersessions(&self) -> Result<bool, ServiceError> {
+        remember_again(&self.publisher)?;
+
         let scopes = SupersededScope::unfinished(&self.store, &self.log.id)?;
         if !scopes.is_empty() && !self.has_followed_own_log()? {
             self.arrived.notify_one();

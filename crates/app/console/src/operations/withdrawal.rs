@@ -46,7 +46,13 @@ impl WithdrawalRegister {
             ));
         }
         let class = class_name(class).to_owned();
-        let request = WithdrawRequest { object: object.hyphenated(), class, reason: reason.to_owned(), now: false };
+        let request = WithdrawRequest {
+            object: object.hyphenated(),
+            class,
+            reason: reason.to_owned(),
+            now: false,
+            dry_run: false,
+        };
         self.recalls.withdraw(caller(reader), request).map(drop)
     }
 

@@ -33,7 +33,7 @@ enum WithdrawalsCommand {
 pub fn withdraw(client: &ControlClient, request: &WithdrawRequest, output: Output) -> CommandResult {
     let answer: WithdrawResponse = client.post("/v1/withdraw", request)?;
     output.print(&answer, text::withdrawn);
-    Ok(if answer.signed { ExitCode::Ok } else { ExitCode::Pending })
+    Ok(if answer.signed || answer.dry_run { ExitCode::Ok } else { ExitCode::Pending })
 }
 
 pub fn list(client: &ControlClient, arguments: &WithdrawalsArguments, output: Output) -> CommandResult {

@@ -125,14 +125,23 @@ impl WithdrawalService {
         let reason = reason_of(request.reason)?;
         let by = format!("user {uid}");
         let derived = self.withdrawals.derived_objects(&uuid)?;
-        let done = self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
-        self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
-        if request.now {
-            self.withdrawals.confirm(DestructionScope::Object(uuid))?;
-        }
+
+        let done = if request.dry_run {
+            self.withdrawals.preview(&uuid)?
+        } else {
+            let done =
+                self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
+            self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
+            if request.now {
+                self.withdrawals.confirm(DestructionScope::Object(uuid))?;
+            }
+            done
+        };
+        let effective = self.withdrawals.class_of(&uuid)?.filter(|_| !request.dry_run).unwrap_or(class);
+
         Ok(WithdrawResponse {
             object: uuid.hyphenated(),
-            class: class_name(self.withdrawals.class_of(&uuid)?.unwrap_or(class)).to_owned(),
+            class: class_name(effective).to_owned(),
             versions: done.versions,
             recipients: done.hubs.iter().map(|hub| self.name(hub).0).collect(),
             undelivered: self.withdrawals.undelivered(&uuid)?,
@@ -140,6 +149,7 @@ impl WithdrawalService {
             derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
             repeated: done.is_repeated,
             signed: done.is_signed,
+            dry_run: request.dry_run,
             here: self.own_copy(&uuid)?,
         })
     }

@@ -24,6 +24,13 @@ pub fn withdrawn(answer: &WithdrawResponse) -> String {
             "a restore lost the record of its release; if it had TLP:RED parts, call the hubs that got them",
         ]);
     }
+
+    if answer.dry_run {
+        answer.derived.iter().for_each(|uuid| table.row(["derived", &format!("{uuid} would be withdrawn with it")]));
+        let versions = counted(answer.versions, "version");
+        return format!("{object} would be withdrawn ({class}, {versions}).\n{}Nothing was changed.", table.render());
+    }
+
     table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
     answer.derived.iter().for_each(|uuid| table.row(["derived", &format!("{uuid} is withdrawn with it")]));
     answer.undelivered.iter().for_each(|hub| table.row(["NOT SENT to", &hub.to_string()]));

@@ -24,6 +24,10 @@ pub struct WithdrawRequest {
     #[arg(long)]
     #[serde(default)]
     pub now: bool,
+    /// Show the versions, recipients and derived objects that it would affect, and withdraw nothing.
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// `POST /v1/withdrawals/confirm`: one object, or all of one hub.
@@ -84,6 +88,9 @@ pub struct WithdrawResponse {
     pub repeated: bool,
     /// Whether the withdrawal is signed. Until then, other hubs do not see it.
     pub signed: bool,
+    /// Whether this is only a preview, and nothing was withdrawn.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
     pub here: Option<CopyStatus>,
 }
 

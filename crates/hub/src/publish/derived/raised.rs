@@ -31,6 +31,8 @@ const LATER_VERSIONS_MAX: usize = 32;
 pub(crate) struct RaisedParts {
     /// Each new marking, with the most open label that a part with it had before.
     markings: BTreeMap<MarkingClass, Tlp>,
+    /// The markings of versions that cannot be read here, which any part may have now.
+    assumed: BTreeSet<MarkingClass>,
     /// Whether a version could not be compared, for example a pruned edition.
     pub(crate) has_gaps: bool,
 }
@@ -73,7 +75,7 @@ impl RaisedParts {
         };
         for unread in refused.iter().chain(&lost) {
             if strictest_class(newest).is_none_or(|known| !may_quote(&known, unread, now)) {
-                raised.add(Tlp::Clear, unread);
+                raised.assumed.insert(unread.clone());
             }
         }
         Ok(raised)
@@ -97,7 +99,12 @@ impl RaisedParts {
 
     /// The new markings that a text inherits if it may quote the parts up to the label `seen`.
     pub(crate) fn inherited_by(&self, seen: Tlp) -> impl Iterator<Item = &MarkingClass> {
-        self.markings.iter().filter(move |(_, before)| **before <= seen).map(|(after, _)| after)
+        self.markings.iter().filter(move |(_, before)| **before <= seen).map(|(after, _)| after).chain(&self.assumed)
+    }
+
+    /// Only the parts that a comparison has shown to be raised.
+    pub(crate) fn confirmed(&self) -> Self {
+        Self { markings: self.markings.clone(), assumed: BTreeSet::new(), has_gaps: self.has_gaps }
     }
 
     /// Whether a stored object has a unit that is more open than what it inherits.
@@ -107,7 +114,7 @@ impl RaisedParts {
         derived: &ObjectRecord,
         now: UnixSeconds,
     ) -> Result<bool, StoreError> {
-        if self.markings.is_empty() {
+        if self.markings.is_empty() && self.assumed.is_empty() {
             return Ok(false);
         }
 

@@ -65,6 +65,7 @@ pub(crate) fn leaves_with(service: &Publisher, planned: &PlannedPublish) -> Resu
 }
 
 /// Journals what an accepted version supersedes, since the disk may be lost before any peer has its leaves.
+/// After a failure, the decision waits in [`Publisher::unjournaled`].
 pub(crate) fn remember(
     service: &Publisher,
     planned: &PlannedPublish,
@@ -75,16 +76,50 @@ pub(crate) fn remember(
         return Ok(());
     }
 
-    let store = &service.store;
+    let mut unjournaled = service.unjournaled.lock();
     let mut scope = superseded.scope.clone();
+    let waiting = unjournaled.remove(&scope.uuid);
+    if let Some(waiting) = &waiting {
+        scope.inherit(waiting);
+    }
+
+    let is_complete = matches!(answer, AppendResponse::Signed { .. })
+        && superseded.views.len() <= VIEWS_WITH_VERSION_MAX
+        && waiting.is_none();
+    let result = journal(service, scope.clone(), if is_complete { Leaves::Signed } else { Leaves::Outstanding });
+    if result.is_err() {
+        unjournaled.insert(scope.uuid, scope);
+        service.superseding.notify_one();
+    }
+    result
+}
+
+/// Journals the decisions for which [`remember`] has failed.
+pub(crate) fn remember_again(service: &Publisher) -> Result<(), StoreError> {
+    let mut unjournaled = service.unjournaled.lock();
+    while let Some(waiting) = unjournaled.first_entry() {
+        journal(service, waiting.get().clone(), Leaves::Outstanding)?;
+        waiting.remove();
+    }
+    Ok(())
+}
+
+/// The state of the leaves that a decision needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leaves {
+    Signed,
+    Outstanding,
+}
+
+fn journal(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
+    let store = &service.store;
     let earlier = SupersededScope::decided(store, &scope.uuid)?;
     if let Some(earlier) = &earlier {
         scope.inherit(earlier);
     }
 
-    let is_finished = matches!(answer, AppendResponse::Signed { .. })
-        && superseded.views.len() <= VIEWS_WITH_VERSION_MAX
-        && earlier == SupersededScope::logged(store, &service.log.id, &scope.uuid)?;
+    let is_finished =
+        leaves == Leaves::Signed && earlier == SupersededScope::logged(store, &service.log.id, &scope.uuid)?;
     if is_finished {
         return store.cursors.change_cursors([scope.decided_row(), scope.logged_row(&service.log.id)]);
     }

@@ -7,7 +7,7 @@ mod comparison;
 mod leaves;
 mod scope;
 
-pub(crate) use leaves::{leaves_for, unlogged_views};
+pub(crate) use leaves::{leaves_for, remember_again, unlogged_views};
 pub(super) use leaves::{leaves_with, remember};
 pub(super) use scope::examine;
 pub(crate) use scope::preview;

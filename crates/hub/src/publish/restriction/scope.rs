@@ -67,9 +67,13 @@ fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option
     }
 
     // A hub that missed the previous version may hold the same content in an older one.
+    let others = planned.plan.hubs.iter().map(|hub| hub.hub).filter(|hub| !effect.holders.contains(hub));
     let mut hubs = effect.hubs;
+    let mut direct = effect.direct;
     if effect.is_stricter || !hubs.is_empty() {
-        hubs.extend(planned.plan.hubs.iter().map(|hub| hub.hub).filter(|hub| !effect.holders.contains(hub)));
+        hubs.extend(others);
+    } else if !direct.is_empty() {
+        direct.extend(others);
     }
 
     let scope = SupersededScope {
@@ -77,6 +81,7 @@ fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option
         here: version,
         hubs: hubs.into_iter().map(|hub| (hub, version)).collect(),
         unshared: (!successor.is_announced).then_some(version),
+        direct: direct.into_iter().map(|hub| (hub, version)).collect(),
     };
     let views = unlogged_views(service, &scope)?;
     if views.is_empty() && previous.standing == ObjectStatus::Withdrawn {
@@ -96,11 +101,13 @@ struct Effect {
     holders: BTreeSet<HubId>,
     /// Those that must be told. The others must not learn that content which they never had has changed.
     hubs: BTreeSet<HubId>,
+    /// Those that may be told only by a private leaf.
+    direct: BTreeSet<HubId>,
 }
 
 impl Effect {
     fn is_restriction(&self) -> bool {
-        self.is_stricter || self.is_dropped_here || !self.hubs.is_empty()
+        self.is_stricter || self.is_dropped_here || !self.hubs.is_empty() || !self.direct.is_empty()
     }
 }
 
@@ -142,6 +149,8 @@ struct Successor<'a> {
     is_announced: bool,
     /// The hubs that could not fetch it, or its notice, after a restore, with the classes that they get.
     unrecoverable: BTreeMap<HubId, BTreeSet<u32>>,
+    /// Those of them that are so because of a TLP:RED part, which readers of the rest must not infer from a public leaf.
+    concealed: BTreeSet<HubId>,
 }
 
 impl<'a> Successor<'a> {
@@ -155,6 +164,9 @@ impl<'a> Successor<'a> {
             unrecoverable.retain(|hub, _| !view.hubs.contains(hub));
         }
 
+        let recipients = plan.views.iter().filter(|view| is_announced && view.carriage == DeliveryMode::Direct);
+        let mut concealed = BTreeSet::from_iter(recipients.flat_map(|view| view.hubs.iter().copied()));
+
         let has_red = plan.audit.classes.iter().any(|class| class.tlp == Tlp::Red);
         for holders in &planned.earlier {
             for hub in &holders.hubs {
@@ -162,13 +174,14 @@ impl<'a> Successor<'a> {
                 if is_blocked && has_red {
                     // It may get all of it later, so the block alone takes nothing away.
                     unrecoverable.insert(*hub, (0..).take(plan.audit.classes.len()).collect());
+                    concealed.insert(*hub);
                 } else if !is_blocked && (!holders.notified || holders.tlp == Tlp::Red) {
                     unrecoverable.insert(*hub, BTreeSet::new());
                 }
             }
         }
 
-        Self { catalog: &service.catalog, planned, now: service.log.now(), is_announced, unrecoverable }
+        Self { catalog: &service.catalog, planned, now: service.log.now(), is_announced, unrecoverable, concealed }
     }
 
     /// Adds the effect on each release of a copy.
@@ -236,10 +249,12 @@ impl<'a> Successor<'a> {
         effect.is_stricter |= is_stricter;
         effect.is_dropped_here |= is_dropped && !self.is_announced;
 
-        for (hub, given) in &release.given {
+        for (hub, _) in release.given.iter().filter(|(_, given)| given.contains(&transition.from)) {
             let is_lost = self.unrecoverable.get(hub).is_some_and(|classes| classes.is_disjoint(&transition.to));
-            if given.contains(&transition.from) && (is_stricter || is_lost) {
+            if is_stricter || (is_lost && !self.concealed.contains(hub)) {
                 effect.hubs.insert(*hub);
+            } else if is_lost {
+                effect.direct.insert(*hub);
             }
         }
     }

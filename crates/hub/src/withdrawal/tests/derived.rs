@@ -334,6 +334,26 @@ async fn a_raised_value_takes_derived_objects_along_even_while_their_owner_is_aw
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_held_version_is_compared_and_a_refused_one_destroys_nothing() {
+    let held = (r#"@review("true")"#, [Some(Class::SourceProtection), None]);
+    let refused = ("", [Some(Class::Error); 2]);
+    for (annotation, expected) in [held, refused] {
+        let (hub, ee) = two_hubs().await;
+        let at = &hub.services;
+        share(at, 1, GREEN, None, &[]).await;
+        replicate(at, &ee);
+        share(&ee, 10, GREEN, None, &[1]).await;
+        share(&ee, 11, AMBER, Some("AT"), &[1]).await;
+
+        super::superseded::forbid_admission(&ee, annotation);
+        send(at, labelled(1, 200, AMBER), json!({ "to": "EE,LU", "hold_s": 0 })).await.unwrap();
+        replicate(at, &ee);
+        cascade(&ee);
+        assert_eq!([10, 11].map(|number| class(&ee, number)), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_note_that_names_no_input_follows_its_subject() {
     let (hub, ee) = two_hubs().await;
     let at = &hub.services;

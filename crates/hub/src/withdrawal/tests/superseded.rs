@@ -23,7 +23,7 @@ use crate::withdrawal::Class;
 const ALL: Option<&str> = Some("EE,LU");
 
 /// Makes a hub refuse everything, or hold it with the annotation `@review("true")`.
-fn forbid_admission(hub: &HubServices, annotation: &str) {
+pub(super) fn forbid_admission(hub: &HubServices, annotation: &str) {
     let policies = format!(
         r#"@id("closed") {annotation} @words("closed") forbid (principal, action == Action::"admit", resource);"#
     );
@@ -90,6 +90,18 @@ async fn a_value_dropped_from_a_direct_delivery_stays_dropped_and_can_still_be_w
     hub.pass(GRACE_S);
     read_log(&hub.services, &peer);
     assert_eq!(copies(&peer, 1), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_value_does_not_reveal_a_new_red_part() {
+    let hub = TestHub::start(|_| ()).await;
+    green(&hub, 1, 100).await;
+
+    let mut document: Value = serde_json::from_slice(&without_second_value(200, "tlp:green")).unwrap();
+    let red = json!({ "uuid": id(99).hyphenated(), "type": "domain", "value": "red.example", "Tag": [{ "name": "tlp:red" }] });
+    document["Event"]["Attribute"].as_array_mut().unwrap().push(red);
+    publish(&hub, document.to_string().into_bytes(), Some("LU")).await;
+    assert_eq!(leaves(&hub.services, LeafKind::Withdraw), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
