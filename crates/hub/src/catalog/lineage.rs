@@ -154,6 +154,15 @@ pub(crate) fn withdrawal_of(store: &Store, source: &LineageSource) -> Result<Opt
     Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
 }
 
+/// Key prefix of the withdrawal case of each withdrawn leaf.
+pub(crate) const CASE: &str = "withdrawal/case/";
+
+/// Whether the owner has withdrawn a copy. Releases before 0.3.0 recorded that only in its case.
+pub(crate) fn was_withdrawn(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
+    let case = format!("{CASE}{}/{:016x}", record.object.log, record.object.index.0);
+    Ok(withdrawal_of(store, &LineageSource::of(record))?.is_some() || store.cursors.cursor(&case)?.is_some())
+}
+
 fn sources_name(uuid: &ObjectUuid, version: ObjectVersion) -> String {
     format!("{SOURCES}{uuid}/{:020}", version.0)
 }

@@ -34,6 +34,11 @@ pub struct MissedUpdateService {
 
 impl MissedUpdateService {
     pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
+        // This must precede the first publish, but must not keep a hub with a full disk from starting.
+        if let Err(error) = resend::note_upgrade(&publisher) {
+            tracing::warn!(%error, "missed versions are not sent until the store can be written");
+        }
+
         let follower = Follower::new(publisher.catalog.clone(), "missed-updates");
         Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
@@ -115,6 +120,8 @@ impl MissedUpdateService {
     pub fn advance(&self) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
+        resend::note_upgrade(publisher)?;
+
         // After a restore, the log may have later versions and releases than the catalog.
         if !publisher.log.writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
             return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));

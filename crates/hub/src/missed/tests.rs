@@ -9,6 +9,7 @@ use super::MissedUpdatesState::{self, Waiting};
 use crate::ingest;
 use crate::log::two_person::OperatorApproval;
 use crate::policy::national::{self, NationalPolicyProposal};
+use crate::publish::behind::HubsBehind;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
 use crate::startup::HubServices;
@@ -87,6 +88,27 @@ async fn an_unblocked_holder_gets_the_version_that_was_meant_for_it_or_else_a_no
     unblock(at, ee.log.me);
     assert_eq!(settle(at), []);
     assert_eq!([1, 2, 3, 4].map(|number| served(at, &ee, id(number))), [Some(101), Some(199), None, None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missed_red_version_waits_until_it_is_published_again() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    publish(at, 1, 100, "tlp:green", None).await;
+    block(at, ee.log.me);
+    publish(at, 1, 101, "tlp:red", Some("EE,LU")).await;
+    let is_behind = || {
+        HubsBehind::find(&at.publisher, &id(1))
+            .unwrap()
+            .is_some_and(|behind| behind.owed(&at.publisher).unwrap().contains(&ee.log.me))
+    };
+
+    unblock(at, ee.log.me);
+    assert_eq!(settle(at), []);
+    assert!(is_behind());
+
+    publish(at, 1, 101, "tlp:red", Some("EE,LU")).await;
+    assert!(!is_behind());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ use cresset_interop::FormatCategory;
 use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
@@ -104,10 +105,32 @@ impl HubsBehind {
         classes
     }
 
+    /// Whether a further release may go out unattended: no hub gets more than was meant for it, nor TLP:RED that it was not given.
+    pub(super) fn may_resend(&self, engine: &Engine, release: &ReleaseAudit) -> bool {
+        release.recipients.iter().enumerate().all(|(position, recipient)| {
+            let mut allowed = self.meant_for(engine, &recipient.hub);
+            allowed.retain(|class| class.tlp != Tlp::Red);
+            allowed.extend(given_classes(&self.tables, &recipient.hub));
+
+            released_classes(release, position).is_subset(&allowed)
+        })
+    }
+
     fn was_inactive(&self, hub: &HubId) -> bool {
         let mut recipients = self.tables.iter().flat_map(|table| &table.recipients);
         recipients.any(|recipient| recipient.hub == *hub && recipient.status != HubStatus::Active)
     }
+}
+
+/// The classes that any of these releases gave to a hub.
+pub(super) fn given_classes<'t>(tables: &'t [ReleaseAudit], hub: &HubId) -> BTreeSet<&'t MarkingClass> {
+    let mut given = BTreeSet::new();
+    for table in tables {
+        if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {
+            given.extend(released_classes(table, position));
+        }
+    }
+    given
 }
 
 /// The classes that a release gave to the recipient at this position.

@@ -11,9 +11,8 @@ use minicbor::{Decode, Encode};
 
 use super::Publisher;
 use super::derived::container_class;
-use crate::catalog::Catalog;
-use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::{Recipients, recipients};
+use crate::catalog::{Catalog, lineage};
 
 /// Key prefix for the [`PrunedEditions`] of each feed.
 const PRUNED: &str = "retention/holders/";
@@ -93,7 +92,7 @@ fn is_served_by_holders(service: &Publisher, record: &ObjectRecord, class: &Mark
     if record.standing != ObjectStatus::Withdrawn {
         return Ok(true);
     }
-    Ok(lineage::withdrawal_of(&service.store, &LineageSource::of(record))?.is_none())
+    Ok(!lineage::was_withdrawn(&service.store, record)?)
 }
 
 /// A cache of the recipients of a feed's pruned editions, so that an edition does not read the records of thousands before it.

@@ -2,6 +2,7 @@
 //! options.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 use cresset_interop::feed::{Edition, ListDocument, is_imported_edition};
 use cresset_interop::intake::{
@@ -67,7 +68,8 @@ pub fn take_in(
     user: Option<u32>,
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
     // An operator may also approve or explain an edition, which must then be the document that a publish would plan.
-    let bytes = if is_imported_edition(&bytes) { identify_edition(service, &bytes, None)?.document } else { bytes };
+    let bytes =
+        if is_imported_edition(&bytes) { identify_edition(service, &bytes, None)?.edition.document } else { bytes };
     let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
     if related::applies_to(format) {
         document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
@@ -75,32 +77,46 @@ pub fn take_in(
     Ok((document, amendments))
 }
 
+/// An edition without its suppressed rows.
+pub(super) struct ScreenedEdition {
+    pub(super) edition: Edition,
+    /// The objects whose withdrawal kept rows out.
+    pub(super) withdrawn: BTreeSet<ObjectUuid>,
+}
+
 /// Gives an imported edition its UUIDs. Values that any hub erased are left out, because refusing the list would stop the feed for good.
 pub(super) fn identify_edition(
     service: &Publisher,
     document: &[u8],
     owner: Option<ObjectUuid>,
-) -> Result<Edition, PublishError> {
+) -> Result<ScreenedEdition, PublishError> {
     let secret = secret(service)?;
     let erased = service.suppressions.values();
     let screener = service.suppressions.screening()?.map(RefCell::new);
+    let withdrawn = RefCell::new(BTreeSet::new());
     let failure = Cell::new(None);
     let is_erased = |text: &str| {
         if !erased.is_empty() && erased.is_in_content(text) {
             return true;
         }
         let Some(screener) = &screener else { return false };
-        screener.borrow_mut().refuses_cell(text).unwrap_or_else(|error| {
-            failure.set(Some(error));
-            true
-        })
+        match screener.borrow_mut().withdrawn_with_cell(text) {
+            Ok(None) => return false,
+            Ok(Some(object)) => {
+                withdrawn.borrow_mut().insert(object);
+            }
+            Err(error) => failure.set(Some(error)),
+        }
+        true
     };
 
     let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
     if let Some(error) = failure.take() {
         return Err(error.into());
     }
-    edition.ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))
+    let edition = edition
+        .ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))?;
+    Ok(ScreenedEdition { edition, withdrawn: withdrawn.into_inner() })
 }
 
 fn amend(

@@ -1,6 +1,8 @@
 //! Delivers the direct views of a repeated publish again, because a recipient may have lost them in a restore and cannot fetch them.
 //! A recipient that has a view acknowledges it and stores nothing.
 
+use std::collections::BTreeSet;
+
 use cresset_policy::DeliveryMode;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use cresset_provenance::StoreError;
@@ -27,10 +29,14 @@ pub(super) fn repeat_plan(service: &Publisher, planned: &PlannedPublish) -> Resu
     Ok(true)
 }
 
-/// [`repeat_plan`] for the release of a local copy.
-pub(super) fn repeat_copy(service: &Publisher, copy: &ObjectRecord) -> Result<bool, StoreError> {
+/// [`repeat_plan`] for the release of a local copy, and for those of its recipients that are in `hubs`.
+pub(super) fn repeat_copy(
+    service: &Publisher,
+    copy: &ObjectRecord,
+    hubs: &BTreeSet<HubId>,
+) -> Result<bool, StoreError> {
     for view in service.catalog.views_of(copy)?.iter().filter(|view| view.is_direct) {
-        for hub in &view.hubs {
+        for hub in view.hubs.intersection(hubs) {
             if !repeat(service, &view.leaf.log, view.leaf.index, *hub)? {
                 return Ok(false);
             }

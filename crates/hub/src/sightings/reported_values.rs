@@ -43,11 +43,14 @@ impl SightingService {
             return Ok(());
         }
 
+        let mut values = Vec::new();
         for event in self.disputed_objects()? {
             let all = of_event(&self.store, &event)?;
             let sightings: Vec<_> = all.iter().filter(|reported| is_binding(reported)).collect();
-            self.reported_values.add(self.values_in(&event, &sightings)?)?;
+            values.extend(self.values_in(&event, &sightings)?);
         }
+
+        self.reported_values.add(values)?;
         self.store.cursors.set_cursor(BACKFILLED, &[1])
     }
 

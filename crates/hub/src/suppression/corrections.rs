@@ -6,9 +6,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 
 use cresset_interop::fingerprint;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_protocol::log::leaf::LeafKind;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
 use super::SuppressionService;
 use super::entry::{
@@ -16,13 +17,18 @@ use super::entry::{
 };
 use super::key::KeyedDigest;
 use crate::catalog::{Cursor, VERSION_STEP};
+use crate::log::erasures::version_at;
 
 const CHANGES_PAGE: usize = 1_024;
+/// The leaves between a withdrawn version and its correction that are searched for a missed version.
+const LEAVES_BETWEEN_MAX: u64 = 65_536;
 
 /// The first readable version after a withdrawal.
 struct Successor<'r> {
     record: &'r ObjectRecord,
     is_edition: bool,
+    /// No version lies between it and the withdrawn one.
+    is_direct: bool,
     digests: HashSet<KeyedDigest>,
 }
 
@@ -102,9 +108,57 @@ impl SuppressionService {
             for unit in view.units().iter() {
                 digests.extend(fingerprint::in_unit(schema, &unit).iter().map(|it| self.key.of_fingerprint(it)));
             }
-            return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, digests }));
+            let is_direct = self.follows_directly(newest, &record.object, stored)?;
+            return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, is_direct, digests }));
         }
         Ok(None)
+    }
+
+    /// Whether this hub can tell that `next` is the version right after a withdrawn one.
+    fn follows_directly(
+        &self,
+        withdrawn: &WithdrawnVersionDigests,
+        next: &ObjectRef,
+        stored: &[ObjectRecord],
+    ) -> Result<bool, StoreError> {
+        let copies = stored.iter().map(|record| &record.object);
+        let previous = copies.filter(|copy| copy.version < next.version).max_by_key(|copy| (copy.version, copy.index));
+        let Some(previous) = previous.filter(|copy| copy.version == withdrawn.version) else { return Ok(false) };
+
+        Ok(withdrawn.is_own || self.knows_releases_between(previous, next)?)
+    }
+
+    /// Whether this hub has opened a view of every release that the origin announced between two copies.
+    fn knows_releases_between(&self, first: &ObjectRef, last: &ObjectRef) -> Result<bool, StoreError> {
+        let distance = last.index.0.checked_sub(first.index.0);
+        if first.log != last.log || distance.is_none_or(|leaves| leaves > LEAVES_BETWEEN_MAX) {
+            return Ok(false);
+        }
+
+        let store = &self.catalog.store;
+        let entries = match store.logs.entries(&first.log, first.index.0..last.index.0) {
+            Err(StoreError::Gap { .. }) => return Ok(false),
+            entries => entries?,
+        };
+
+        // The views of one release are adjacent, apart from their key grants. The run that is open at the end is that of `last`.
+        let mut has_views = false;
+        let mut is_known = true;
+        for (index, entry) in (first.index.0..).map(LeafIndex).zip(&entries).skip(1) {
+            match entry.leaf.kind {
+                LeafKind::KeyGrant => {}
+                LeafKind::Publish => {
+                    has_views = true;
+                    is_known = is_known || version_at(store, &first.log, index)?.is_some();
+                }
+                _ if has_views && !is_known => return Ok(false),
+                _ => {
+                    has_views = false;
+                    is_known = false;
+                }
+            }
+        }
+        Ok(true)
     }
 }
 
@@ -140,9 +194,8 @@ impl Successor<'_> {
     fn shows_reason(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
         // That is how an erasure numbers the version that it publishes.
         let is_next = self.record.object.version.0 == withdrawn.version.0.saturating_add(VERSION_STEP);
-        let is_own_edit = withdrawn.is_own && !self.is_edition;
         let lacking = withdrawn.content.iter().filter(|digest| !self.digests.contains(digest));
 
-        is_next || is_own_edit || lacking.count() == 1
+        self.is_direct || is_next || lacking.count() == 1
     }
 }

@@ -129,12 +129,12 @@ impl SuppressionScreener<'_> {
         Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
     }
 
-    /// Whether a value or comment of a list was withdrawn as personal data. An edition leaves its row out instead of being refused.
-    pub(crate) fn refuses_cell(&mut self, text: &str) -> Result<bool, StoreError> {
+    /// The object with which a value or comment of a list was withdrawn as personal data. An edition leaves its row out.
+    pub(crate) fn withdrawn_with_cell(&mut self, text: &str) -> Result<Option<ObjectUuid>, StoreError> {
         let service = self.service;
         let list = service.list.read();
         if list.personal.is_empty() {
-            return Ok(false);
+            return Ok(None);
         }
 
         for fingerprint in fingerprint::in_cell(text) {
@@ -142,11 +142,11 @@ impl SuppressionScreener<'_> {
             let hit = DigestMatch { source: Some((0, fingerprint)), tlp: Tlp::Red };
             for withdrawn in list.holders(digest).filter_map(|position| list.withdrawn(position)) {
                 if self.returning_part(withdrawn, &[(digest, &hit)], false)?.is_some() {
-                    return Ok(true);
+                    return Ok(Some(withdrawn.object));
                 }
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     pub(crate) fn check(

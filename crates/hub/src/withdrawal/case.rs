@@ -9,9 +9,9 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::{Class, Withdrawals, rows};
+use crate::catalog::lineage::CASE;
 use crate::log::erasures::version_at;
 
-const CASE: &str = "withdrawal/case/";
 /// Key prefix for the withdrawal cases with data still to be destroyed.
 const OPEN: &str = "withdrawal/open/";
 

@@ -44,7 +44,7 @@ impl Connector for ListConnector {
         }
         let Some(download) = self.download().await? else { return Ok(StepProgress::Idle) };
         self.conditions.clear();
-        let response = self.publisher.publish_list(FeedPublisher::Operator(None), download.body, query).await?;
+        let response = self.publisher.publish_list(FeedPublisher::Connector, download.body, query).await?;
         let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref());
         self.handle.set_problem(unreleased.map(|why| {
             let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
 use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRecord;
 
 use super::comparison::{LastEdition, remember_file};
@@ -14,7 +14,8 @@ use crate::catalog::ownership::release_tables;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::policy::principal_of;
-use crate::publish::behind::{permitted_classes, released_classes};
+use crate::publish::behind::{given_classes, permitted_classes};
+use crate::publish::intake::ScreenedEdition;
 use crate::publish::report::hold_answer;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::{FeedChange, PublishResponse, PublishedObject};
@@ -23,12 +24,16 @@ use crate::publish::{OwnershipClaim, Publisher, hold, intake, redelivery};
 
 /// The share of its values, in per cent, that an edition may drop without confirmation.
 const MAX_DROP_DEFAULT: u8 = 50;
+/// How many withdrawn objects the warnings about one edition name.
+const WITHDRAWN_NAMED_MAX: usize = 10;
 
 /// Who publishes an edition. Each organisation has its own feed names, and so have the operators.
 #[derive(Clone, Copy, Debug)]
 pub enum FeedPublisher {
-    /// An operator with this Unix user, or a connector.
+    /// An operator with this Unix user.
     Operator(Option<u32>),
+    /// A connector, which shares the operators' feed names.
+    Connector,
     /// An account of this organisation.
     Organisation(ObjectUuid),
 }
@@ -44,16 +49,21 @@ impl Publisher {
     ) -> Result<PublishResponse, ServiceError> {
         let (user, owner) = match by {
             FeedPublisher::Operator(user) => (user, None),
+            FeedPublisher::Connector => (None, None),
             FeedPublisher::Organisation(organisation) => (None, Some(organisation)),
         };
         let _turn = self.editions.lock().await;
-        let load = move |service: &Self| -> Result<(Edition, LastEdition), ServiceError> {
-            let edition = intake::identify_edition(service, &document, owner)?;
-            LastEdition::load(service, &edition).map(|last| (edition, last))
+        let load = move |service: &Self| -> Result<(ScreenedEdition, LastEdition), ServiceError> {
+            let screened = intake::identify_edition(service, &document, owner)?;
+            LastEdition::load(service, &screened.edition).map(|last| (screened, last))
         };
-        let (mut edition, last) = self.blocking(load).await?;
+        let (ScreenedEdition { mut edition, withdrawn }, last) = self.blocking(load).await?;
         let change = last.change_to(&edition);
-        let warnings = check(&edition, &last, change.dropped, &query)?;
+        let mut warnings = check(&edition, &last, change.dropped, &query)?;
+        if !withdrawn.is_empty() {
+            warnings.extend(self.blocking(move |service| name_withdrawn(service, by, &withdrawn)).await?);
+        }
+
         let document = std::mem::take(&mut edition.document);
         let uuid = edition.uuid;
         let is_dry_run = query.dry_run;
@@ -80,7 +90,7 @@ impl Publisher {
         let (mut response, unchanged) = if is_dry_run || query.plan_bytes.or(query.policy_bytes).is_some() {
             (self.publish(user, [front, document].concat(), query).await?, false)
         } else {
-            self.release_edition(user, document, last.record, &query).await?
+            self.release_edition(by, user, document, last.record, &query).await?
         };
         if !is_dry_run {
             self.blocking(move |service| Ok(remember_file(service, &edition)?)).await?;
@@ -95,6 +105,7 @@ impl Publisher {
     /// Returns the response, and whether the edition was published or put on hold before.
     async fn release_edition(
         self: &Arc<Self>,
+        by: FeedPublisher,
         user: Option<u32>,
         document: Vec<u8>,
         last: Option<ObjectRecord>,
@@ -112,7 +123,7 @@ impl Publisher {
 
         let hold_s = query.hold_s;
         let asked = order.clone();
-        let find = move |service: &Self| find_repeat(service, (uuid, version), last, &asked, hold_s);
+        let find = move |service: &Self| find_repeat(service, by, (uuid, version), last, &asked, hold_s);
         if let Some(response) = self.blocking(find).await? {
             return Ok((response, true));
         }
@@ -126,6 +137,32 @@ impl Publisher {
         }
         Ok((response, false))
     }
+}
+
+/// Warns of the withdrawals that keep rows out of an edition. An organisation must not learn of these objects.
+fn name_withdrawn(
+    service: &Publisher,
+    by: FeedPublisher,
+    withdrawn: &BTreeSet<ObjectUuid>,
+) -> Result<Vec<String>, ServiceError> {
+    let snapshot = service.membership.snapshot();
+
+    let mut warnings = Vec::new();
+    for object in withdrawn.iter().take(WITHDRAWN_NAMED_MAX) {
+        let origin = service.catalog.versions(object)?.first().and_then(|record| snapshot.roster.hub(&record.origin));
+        let hub = origin.map_or("its owner", |hub| hub.domain.as_str());
+        let uuid = object.hyphenated();
+        let warning = format!(
+            "rows are left out because {hub} withdrew object `{uuid}` for personal data; \
+             to publish them, run `cresset withdrawals allow {uuid} --reason TEXT`"
+        );
+
+        match by {
+            FeedPublisher::Operator(_) => warnings.push(warning),
+            FeedPublisher::Connector | FeedPublisher::Organisation(_) => tracing::warn!("{warning}"),
+        }
+    }
+    Ok(warnings)
 }
 
 /// Fails if the edition needs a confirmation that it lacks. Otherwise returns the warnings about it.
@@ -161,6 +198,7 @@ fn check(
 /// The response for an edition that is released or on hold already, for the same recipients and under the same policy.
 fn find_repeat(
     service: &Publisher,
+    by: FeedPublisher,
     (uuid, version): (ObjectUuid, ObjectVersion),
     last: Option<ObjectRecord>,
     order: &PublishParameters,
@@ -176,11 +214,16 @@ fn find_repeat(
     let response = PublishResponse { objects: vec![object], plan: None, hold: None };
     if let Some(record) = last.filter(|record| record.object.version == version) {
         let tables = release_tables(&service.catalog, &record)?;
-        let is_repeat = tables.first().is_some_and(is_same) && !would_release_more(service, &engine, &tables);
-        if is_repeat && redelivery::repeat_copy(service, &record)? {
-            return Ok(Some(response));
+        if !tables.first().is_some_and(is_same) {
+            return Ok(None);
         }
-        return Ok(None);
+        let Some(entitled) = still_entitled(service, &engine, &tables) else { return Ok(None) };
+
+        // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
+        if matches!(by, FeedPublisher::Operator(_)) && !redelivery::repeat_copy(service, &record, &entitled)? {
+            return Ok(None);
+        }
+        return Ok(Some(response));
     }
     for (number, held) in hold::list(service)? {
         if hold_s != Some(0)
@@ -194,28 +237,28 @@ fn find_repeat(
     Ok(None)
 }
 
-/// Whether repeating the first of these releases would give a hub something that none of them gave it.
-fn would_release_more(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> bool {
-    let Some(first) = tables.first() else { return true };
+/// The hubs that may still have all that these releases gave them. `None` if repeating the first would give a hub something new.
+fn still_entitled(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
+    let first = tables.first()?;
     let snapshot = service.membership.snapshot();
 
+    let mut entitled = BTreeSet::new();
     for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
-        let mut given = BTreeSet::new();
-        for table in tables {
-            if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == hub.id) {
-                given.extend(released_classes(table, position));
-            }
-        }
-
         let principal = HubPrincipal {
             named: first.named.contains(&hub.id),
             groups: snapshot.groups_of(hub),
             refused_by: snapshot.groups_refusing(hub),
             ..principal_of(hub)
         };
-        if permitted_classes(engine, first, &principal).iter().any(|class| !given.contains(class)) {
-            return true;
+        let permitted = BTreeSet::from_iter(permitted_classes(engine, first, &principal));
+        let given = given_classes(tables, &hub.id);
+
+        if !permitted.is_subset(&given) {
+            return None;
+        }
+        if permitted == given {
+            entitled.insert(hub.id);
         }
     }
-    false
+    Some(entitled)
 }

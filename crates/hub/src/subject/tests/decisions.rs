@@ -37,6 +37,24 @@ async fn values_that_ordinary_editions_drop_may_return_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn all_that_a_direct_correction_leaves_out_is_refused() {
+    let (hub, peer) = two_hubs().await;
+    let owner = &hub.services;
+    edition(&hub, owner, "abcdh").await;
+    replicate(owner, &peer);
+
+    let feed = find(owner, "c2-a.example").objects.remove(0).uuid;
+    withdraw(owner, ObjectUuid::parse_hyphenated(&feed).unwrap(), Class::PersonalData);
+    for letters in ["cdh", "cd"] {
+        edition(&hub, owner, letters).await;
+        (0..2).for_each(|_| replicate(owner, &peer));
+    }
+
+    assert_eq!(edition(&hub, &peer, "abhx").await, "hx");
+    assert_eq!(edition(&hub, owner, "abcdh").await, "cdh");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hub_that_missed_an_edition_does_not_take_its_changes_for_the_erasure() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;
