@@ -17,6 +17,8 @@ use super::views::ReleasedView;
 const HIDDEN: &str = "withdrawal/outdated/";
 /// Key prefix for the [`UnservedSuccessor`] of a received object.
 const SUCCESSOR: &str = "superseded/successor/";
+/// Key prefix for the [`DeliveredSuccessor`] of a received object. The journal covers these rows.
+const DELIVERED: &str = "superseded/delivered/";
 /// Key prefix for the views whose supersession, or own withdrawal, was read in the log.
 const ENDED: &str = "superseded/ended/";
 /// Key prefix for the [`SupersededScope`] of a local object. The journal covers these rows.
@@ -73,6 +75,43 @@ impl UnservedSuccessor {
     /// The row's name includes the log, so that a hub which claims another's UUID affects only its own copies.
     pub(crate) fn key(copy: &ObjectRef) -> String {
         format!("{SUCCESSOR}{}/{}", copy.log, copy.uuid)
+    }
+}
+
+/// The newest version that came by direct delivery and replaced another. No peer can give it back after a restore.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct DeliveredSuccessor {
+    #[n(0)]
+    pub(crate) object: ObjectRef,
+    /// The strictest marking in its view.
+    #[n(1)]
+    pub(crate) marking: Marking,
+}
+
+impl DeliveredSuccessor {
+    /// Journals it, unless it replaces nothing or has been overtaken.
+    pub(crate) fn record(&self, store: &Store) -> Result<(), StoreError> {
+        let ObjectRef { uuid, version, log, .. } = self.object;
+        let replaced = store.catalog.current(&uuid)?.live();
+        if replaced.is_none_or(|replaced| replaced.object.version >= version) {
+            return Ok(());
+        }
+
+        store.cursors.set_cursor(&format!("{DELIVERED}{log}/{uuid}"), &codec::encode(self))
+    }
+
+    /// Those for which the store has neither that version nor a later one.
+    pub(crate) fn lost(store: &Store) -> Result<Vec<Self>, StoreError> {
+        let mut lost = Vec::new();
+        for (_, row) in store.cursors.cursors_from(DELIVERED, "", usize::MAX)? {
+            let successor: Self = decode(&row)?;
+            let copies = store.catalog.object_records(&successor.object.uuid)?;
+            if copies.iter().all(|copy| copy.object.version < successor.object.version) {
+                lost.push(successor);
+            }
+        }
+        Ok(lost)
     }
 }
 

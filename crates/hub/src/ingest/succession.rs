@@ -6,7 +6,8 @@ use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::open::OpenedView;
-use super::{IngestBatch, IngestOutcome, ReceiveError, ReceivedEnvelope};
+use super::{ArrivalRoute, IngestBatch, IngestOutcome, ReceiveError, ReceivedEnvelope};
+use crate::catalog::superseded::DeliveredSuccessor;
 
 impl IngestBatch<'_> {
     /// Decides on a view, and hides it or its predecessors as the order of their versions requires.
@@ -21,6 +22,10 @@ impl IngestBatch<'_> {
 
         // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
         let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
+        if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
+            let object = self.prepare_successor(received, &share)?;
+            DeliveredSuccessor { object, marking: share.marking.clone() }.record(&self.ingest.store)?;
+        }
         if matches!(outcome, Ok(IngestOutcome::Held)) {
             // Derived objects are examined once the batch has stored it.
             let successor = self.prepare_successor(received, &share)?;

@@ -43,6 +43,7 @@ const RETRY: Duration = Duration::from_secs(10);
 /// These reasons do not name the input, because their readers may not be allowed to know about it.
 const INPUT_WITHDRAWN: &str = "an input was withdrawn";
 const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
+const INPUT_UNSHARED: &str = "an input is no longer shared with this hub";
 
 /// Withdraws derived objects for as long as the node runs.
 pub async fn withdraw_derived(service: Arc<Withdrawals>) {
@@ -261,6 +262,8 @@ impl Withdrawals {
             };
             if let Some(class) = self.restriction_of_input(&dependent, raised)? {
                 self.take_back(&dependent, class, INPUT_RESTRICTED)?;
+            } else if self.has_lost_subject(&dependent)? {
+                self.take_back(&dependent, Class::Error, INPUT_UNSHARED)?;
             }
         }
         Ok(())
@@ -281,6 +284,17 @@ impl Withdrawals {
         let is_confirmed = raised.confirmed().restrict(catalog, &dependent.record, now)?;
         let destroys = is_confirmed && !self.predates_upgrade(dependent)?;
         Ok(Some(if destroys { Class::SourceProtection } else { Class::Error }))
+    }
+
+    /// Whether a note is about another hub's object, of which this hub has since got the empty version that ends its access.
+    fn has_lost_subject(&self, Dependent { record, source, .. }: &Dependent) -> Result<bool, StoreError> {
+        if !is_annotation(&record.object.uuid) || source.origin == self.log.me {
+            return Ok(false);
+        }
+
+        let versions = self.publisher.catalog.versions(&source.uuid)?;
+        let had_content = versions.iter().any(|it| it.object.version == source.version && it.units > 1);
+        Ok(had_content && versions.last().is_some_and(|newest| newest.units == 1))
     }
 
     /// Whether an earlier release stored a dependent and all versions of its input, so that no plan has shown this effect.

@@ -8,7 +8,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::Withdrawals;
 use super::order::LEAVES_PER_APPEND;
-use crate::catalog::superseded::SupersededScope;
+use crate::catalog::superseded::{DeliveredSuccessor, SupersededScope};
 use crate::error::ServiceError;
 use crate::log::supersession;
 use crate::publish::restriction::{leaves_for, remember_again, unlogged_views};
@@ -35,7 +35,7 @@ impl Withdrawals {
     /// Hides what a restore or an earlier release has left in service. It needs no peer, and runs before anything is served.
     pub(crate) fn hide_superseded(&self) {
         // A hub must start on a full disk.
-        for result in [self.hide_decided(), self.hide_before_held()] {
+        for result in [self.hide_decided(), self.hide_before_held(), self.hide_before_lost()] {
             if let Err(error) = result {
                 tracing::error!(%error, "superseded versions cannot be hidden; free some disk space and restart");
             }
@@ -55,6 +55,13 @@ impl Withdrawals {
 
             // A crash may have come between storing it and this step.
             self.examine_successor(&held.object)?;
+        }
+        Ok(())
+    }
+
+    fn hide_before_lost(&self) -> Result<(), StoreError> {
+        for successor in DeliveredSuccessor::lost(&self.store)? {
+            self.hide_predecessors(&successor.object, &successor.marking)?;
         }
         Ok(())
     }

@@ -14,6 +14,7 @@ pub(super) const ROWS: &[&str] = &[
     "private/withdrawal/order/",
     "retention/pruned/",
     "superseded/decided/",
+    "superseded/delivered/",
     "transfer-members/",
 ];
 
