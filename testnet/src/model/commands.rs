@@ -27,8 +27,8 @@ struct CanaryTable {
 fn commands_of_action(action: &Action) -> &'static [&'static str] {
     use Action::*;
     match action {
-        Publish | Edit | Share | AddRecipient | RaiseObject | RaiseToRed | RaiseValue | FewerRecipients
-        | RemoveValue | Embargo | Expire => &["publish"],
+        Publish | Edit | EditWithRed | Share | AddRecipient | RaiseObject | RaiseToRed | RaiseValue
+        | FewerRecipients | RemoveValue | Embargo | Expire => &["publish"],
         Note => &["note add"],
         CaseEntry => &["case open", "case add"],
         Comment => &["report pin", "report comment"],

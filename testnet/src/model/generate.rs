@@ -6,21 +6,21 @@ use anyhow::{Result, anyhow};
 use clap::ValueEnum;
 use proptest::prelude::{Just, Strategy, prop_oneof};
 use proptest::sample::select;
-use proptest::strategy::ValueTree;
+use proptest::strategy::{Union, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use sha2::{Digest, Sha256};
 
 use super::reference::Model;
 use super::step::{Action, Channel, Disturbance, FirstLabel, Format, Member, Object, Size, Step};
 
-/// An erasure reads every object of its hub, so larger consortia cost more for each step.
-const TRIPLES_PER_SEQUENCE: usize = 130;
-/// Objects that are drawn for a triple before it counts as impossible, like a note on a withdrawn object.
+/// How often an object is drawn for a triple, or an action for an object, before none counts as possible.
 const DRAWS_MAX: usize = 200;
-/// The size of a random sequence, before its impossible steps are left out.
-const RANDOM_ACTIONS: RangeInclusive<usize> = 100..=1_200;
-const ACTIONS_PER_OBJECT: usize = 15;
+/// The share of the triples of a disturbance that is not worth a second consortium.
+const ONE_CONSORTIUM_PERCENT: usize = 25;
+const RANDOM_OBJECTS: RangeInclusive<usize> = 4..=80;
 const RANDOM_DISTURBANCES: usize = 4;
+/// The actions on each object before and during each disturbance.
+const ROUNDS_PER_PHASE: usize = 2;
 
 /// When an action happens, relative to the disturbance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,14 @@ impl Generator {
 
         let mut triples = self.draw(Just(triples).prop_shuffle())?;
         triples.truncate((triples.len() * percent).div_ceil(100));
-        Ok(triples.chunks(TRIPLES_PER_SEQUENCE).map(|chunk| around(disturbance, &chunk.concat())).collect())
+
+        // Erasures are cheaper in a consortium with few objects.
+        let is_apart = |triple: &Vec<PlacedAction>| {
+            percent > ONE_CONSORTIUM_PERCENT && triple.iter().any(|(.., action)| action.is_erasure())
+        };
+        let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(is_apart);
+        let parts = [others, erasures].into_iter().filter(|part| !part.is_empty());
+        Ok(parts.map(|part| around(disturbance, &part.concat())).collect())
     }
 
     /// Draws objects until both actions are possible with one.
@@ -97,39 +104,66 @@ impl Generator {
 
     /// Random actions on many objects, through several random disturbances.
     pub(super) fn random(&mut self, disturbances: &[Disturbance], wanted_steps: usize) -> Result<Vec<Step>> {
-        // Up to two thirds of the drawn actions are impossible.
-        let actions = (3 * wanted_steps).clamp(*RANDOM_ACTIONS.start(), *RANDOM_ACTIONS.end());
+        let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
+        let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
         let mut objects = Vec::new();
-        for number in 0..(actions / ACTIONS_PER_OBJECT) as u32 {
+        for number in 0..count as u32 {
             let can_be_published = |object: &Object| Model::default().apply(*object, Action::Publish).is_some();
             objects.push(self.draw(any_object(number).prop_filter("impossible", can_be_published))?);
         }
 
+        let mut model = Model::default();
         let mut steps = Vec::new();
         for _ in 0..RANDOM_DISTURBANCES {
+            steps.extend(self.phase(&objects, &mut model)?);
+
             let disturbance = self.draw(select(disturbances.to_vec()))?;
-            self.add_actions(&objects, &mut steps)?;
+            model.advance_to(0);
+            model.begin(disturbance);
             steps.push(Step::Begin(disturbance));
             if disturbance.lasts() {
-                self.add_actions(&objects, &mut steps)?;
+                steps.extend(self.phase(&objects, &mut model)?);
             }
+            model.end();
             steps.push(Step::End);
         }
-        self.add_actions(&objects, &mut steps)?;
+        steps.extend(self.phase(&objects, &mut model)?);
         Ok(possible_steps(&steps))
     }
 
-    fn add_actions(&mut self, objects: &[Object], steps: &mut Vec<Step>) -> Result<()> {
-        // Most restrictions end an object's story, so milder actions come more often.
-        const MILD: [Action; 4] = [Action::Edit, Action::Share, Action::RemoveValue, Action::FalsePositive];
+    /// Random actions that are possible in the model's state. Some objects wait, so that they are new during a disturbance.
+    fn phase(&mut self, objects: &[Object], model: &mut Model) -> Result<Vec<Step>> {
+        let weighted = Action::value_variants().iter().map(|action| (weight(*action), Just(*action)));
+        let any_action = Union::new_weighted(weighted.collect());
 
-        for _ in 0..objects.len() * ACTIONS_PER_OBJECT / (2 * RANDOM_DISTURBANCES) {
-            let object = self.draw(select(objects.to_vec()))?;
-            let action = self.draw(prop_oneof![3 => select(Action::value_variants()), 1 => select(&MILD[..])])?;
-            let exists = steps.contains(&Step::Act(object, Action::Publish));
-            steps.push(Step::Act(object, if exists { action } else { Action::Publish }));
+        let mut steps = Vec::new();
+        for &object in &objects.repeat(ROUNDS_PER_PHASE) {
+            if !model.objects.contains_key(&object.number) && self.draw(proptest::bool::ANY)? {
+                continue;
+            }
+
+            model.advance_to(0);
+            for _ in 0..DRAWS_MAX {
+                let action = self.draw(&any_action)?;
+                if model.apply(object, action).is_some() {
+                    steps.push(Step::Act(object, action));
+                    break;
+                }
+            }
         }
-        Ok(())
+        Ok(steps)
+    }
+}
+
+/// Actions after which little is left to see, and costly ones, are rarer.
+fn weight(action: Action) -> u32 {
+    use Action::*;
+    match action {
+        Erase | EraseAtRecipient | EraseFromCase | Embargo | RaiseToRed | EditWithRed | WithdrawError
+        | WithdrawPersonal => 1,
+        RaiseObject | FewerRecipients | Expire | CaseEntry => 2,
+        RaiseValue | Share | Note | AddRecipient => 4,
+        Publish | Edit | RemoveValue | FalsePositive | Comment => 8,
     }
 }
 

@@ -56,6 +56,9 @@ pub(crate) struct ModelOptions {
     /// Directory with the programs of an earlier release, which the disturbed recipient runs.
     #[arg(long, value_name = "DIRECTORY")]
     recipient: Option<PathBuf>,
+    /// Run only the generated sequences with these names, separated by commas.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    sequence: Vec<String>,
     /// List the faults of all sequences, instead of shrinking the first one.
     #[arg(long)]
     keep_going: bool,
@@ -137,6 +140,11 @@ fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
         missing = missing.saturating_sub(steps.len());
         sequences.push(Sequence { name, steps });
     }
+
+    for name in &options.sequence {
+        ensure!(sequences.iter().any(|sequence| sequence.name == *name), "these options give no sequence `{name}`");
+    }
+    sequences.retain(|sequence| options.sequence.is_empty() || options.sequence.contains(&sequence.name));
     Ok(sequences)
 }
 

@@ -38,7 +38,7 @@ pub(super) enum Output {
 
 impl Output {
     /// The cheap outputs, which are also compared in the middle of a sequence.
-    pub(super) const QUICK: &[Self] = &[Self::Search, Self::BlockList, Self::Notes];
+    pub(super) const QUICK: &[Self] = &[Self::Search, Self::BlockList];
 
     /// What it must show completely. Nothing that is forbidden may show in any output.
     pub(super) fn is_complete_for(self, content: Content) -> bool {

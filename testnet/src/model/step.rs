@@ -66,6 +66,10 @@ pub(super) struct Object {
 }
 
 impl Object {
+    pub(super) fn uses_misp_api(&self) -> bool {
+        (self.channel, self.format) == (Channel::Api, Format::Misp)
+    }
+
     /// The other recipient. It lists the same values, and erases from its copy.
     pub(super) fn bystander(&self) -> Member {
         if self.partner == Member::Lu { Member::Ee } else { Member::Lu }
@@ -79,6 +83,8 @@ pub(super) enum Action {
     Publish,
     /// The next version or edition, with one value dropped and one added.
     Edit,
+    /// An edit whose new value is TLP:RED.
+    EditWithRed,
     /// The bystander's own feed lists the first value and those that were dropped.
     Share,
     Note,
@@ -104,6 +110,11 @@ pub(super) enum Action {
 }
 
 impl Action {
+    /// An erasure reads every object of its hub, so it costs far more than other actions.
+    pub(super) fn is_erasure(self) -> bool {
+        matches!(self, Self::Erase | Self::EraseAtRecipient | Self::EraseFromCase)
+    }
+
     pub(super) const CHANGES: [Self; 6] =
         [Self::Publish, Self::Edit, Self::Share, Self::Note, Self::CaseEntry, Self::Comment];
     pub(super) const RESTRICTIONS: [Self; 12] = [

@@ -54,10 +54,10 @@ impl ObjectState {
             FirstLabel::Amber => Label::Amber,
             FirstLabel::Red => Label::Red,
         };
-        let to = match (object.channel, object.first_label) {
-            (Channel::Api, _) => BTreeSet::new(),
-            (_, FirstLabel::Mixed) => [object.partner].into(),
-            _ => [Member::Lu, Member::Ee].into(),
+        let to = match object.first_label {
+            FirstLabel::Green => BTreeSet::new(),
+            FirstLabel::Mixed => [object.partner].into(),
+            FirstLabel::Amber | FirstLabel::Red => [Member::Lu, Member::Ee].into(),
         };
         let mut version = Version {
             time: situation.now,
@@ -97,11 +97,20 @@ impl ObjectState {
     /// Leaves the state undefined if it returns `None`.
     pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
         require(!self.current.has_expired(situation.now))?;
+        // MISP's API edits the stored event, and says so if a restore has lost some of it.
+        let can_edit = !self.object.uses_misp_api() || self.holders.contains(&Member::At);
+        require(can_edit || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share))?;
         let first = *self.current.values.keys().next()?;
 
         match action {
             Action::Publish => Some(self.publish_again(situation)),
-            Action::Edit => self.edit(situation),
+            Action::Edit => self.edit(self.current.label, situation),
+            Action::EditWithRed => {
+                require(self.object.format != Format::List && self.object.channel != Channel::Api)?;
+                // A hub that loses or refuses this version cannot tell the new value from a raised one.
+                self.release_dependants();
+                self.edit(Label::Red, situation)
+            }
             Action::Share => self.share(first, situation),
             _ if self.is_withdrawn => None,
             Action::AddRecipient => self.add_recipient(situation),
@@ -127,9 +136,7 @@ impl ObjectState {
                 let name = self.case_name?;
                 require(situation.hears_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
                 // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
-                for (_, entry) in self.texts.iter_mut().filter(|(marker, _)| self.markers[marker].0 == Content::CaseEntry) {
-                    entry.holders.clear();
-                }
+                self.release_texts(Content::CaseEntry);
                 Some(Operation::Erase(Member::At, name))
             }
             Action::RaiseObject
@@ -151,7 +158,12 @@ impl ObjectState {
         Version { time: situation.now, ..self.current.clone() }
     }
 
-    fn publish(&mut self, version: Version, situation: &Situation) -> Operation {
+    fn publish(&mut self, mut version: Version, situation: &Situation) -> Operation {
+        let needs_recipients = version.to.is_empty() && version.labels().any(|label| label > Label::Green);
+        if needs_recipients && self.object.channel != Channel::Api {
+            version.to = [Member::Lu, Member::Ee].into();
+        }
+
         self.last_file = version.clone();
         self.deliver(version.clone(), situation);
         Operation::Publish(version)
@@ -164,7 +176,9 @@ impl ObjectState {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
             // Only a hub with an earlier version is sent what it has missed, and never TLP:RED.
             Some(Disturbance::BlockRecipient | Disturbance::SuspendRecipient) => {
-                self.holders.contains(&Member::Lu) && !self.is_withdrawn && version.strictest_at(Member::Lu) < Some(Label::Red)
+                self.holders.contains(&Member::Lu)
+                    && !self.is_withdrawn
+                    && version.strictest_at(Member::Lu) < Some(Label::Red)
             }
             _ => true,
         };
@@ -184,7 +198,7 @@ impl ObjectState {
     fn publish_again(&mut self, situation: &Situation) -> Operation {
         let file = self.last_file.clone();
         // Like MISP, the API refuses an edit that is not newer.
-        let needs_newer = (self.object.channel, self.object.format) == (Channel::Api, Format::Misp);
+        let needs_newer = self.object.uses_misp_api();
         if self.is_withdrawn || needs_newer || file != self.current || !self.holders.contains(&Member::At) {
             return Operation::PublishStale(file);
         }
@@ -200,7 +214,7 @@ impl ObjectState {
         self.admission == Admission::Refused
     }
 
-    fn edit(&mut self, situation: &Situation) -> Option<Operation> {
+    fn edit(&mut self, new_label: Label, situation: &Situation) -> Option<Operation> {
         // A withdrawn event can be corrected, but a withdrawn feed has ended (`docs/guides/feeds.md`).
         require(!self.is_withdrawn || (self.object.format != Format::List && self.object.channel != Channel::Api))?;
 
@@ -210,7 +224,7 @@ impl ObjectState {
         if self.is_withdrawn {
             self.left_out.extend(version.dropped.keys());
         }
-        self.add_value(&mut version, self.current.label);
+        self.add_value(&mut version, new_label);
         Some(self.publish(version, situation))
     }
 
@@ -273,6 +287,12 @@ impl ObjectState {
         self.false_positives.values_mut().for_each(|report| *report = FalsePositive::Uncertain);
     }
 
+    fn release_texts(&mut self, content: Content) {
+        for (_, text) in self.texts.iter_mut().filter(|(marker, _)| self.markers[marker].0 == content) {
+            text.holders.clear();
+        }
+    }
+
     fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
         require(!self.holders.is_empty())?;
         self.is_withdrawn = true;
@@ -326,6 +346,10 @@ impl ObjectState {
         require(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
 
         let holders = if content == Content::Comment { [author].into() } else { [author, Member::At].into() };
+        if content == Content::Comment {
+            // An entry of the draft has one comment.
+            self.release_texts(Content::Comment);
+        }
         let marker = self.new_marker(content, situation.now);
         self.texts.insert(marker, Text { quoted, label, written: situation.now, holders });
         Some(marker.text(quoted))

@@ -71,6 +71,10 @@ impl Model {
             if disturbance.is_restore() {
                 restore(state, disturbance.member(), self.situation.since);
             }
+            // What went only to named hubs is no history (`docs/guides/history.md`).
+            if disturbance == Disturbance::LateMember && state.current.to.contains(&Member::Ee) {
+                state.holders.remove(&Member::Pt);
+            }
             if state.admission == Admission::Held {
                 state.admission = Admission::Admitted;
                 state.holders.insert(Member::Lu);

@@ -3,7 +3,7 @@
 use super::state::{Content, FalsePositive, ObjectState, Situation, Text};
 use super::version::Reader;
 use crate::model::marker::Marker;
-use crate::model::step::{Channel, Disturbance, Format, Member};
+use crate::model::step::{Disturbance, Member};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::model) enum Visibility {
@@ -69,7 +69,7 @@ impl ObjectState {
             return true;
         }
 
-        let keeps_deleted = (self.object.channel, self.object.format) == (Channel::Api, Format::Misp);
+        let keeps_deleted = self.object.uses_misp_api();
         let Some(value) = self.current.dropped.get(&marker) else { return false };
         keeps_deleted && !self.is_withdrawn && self.current.allows(reader, value.label, situation.now)
     }
