@@ -1,6 +1,6 @@
 //! Applies the draft to the entries of a report. Every section offers its entries here, and lists those that are admitted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::clean;
@@ -86,8 +86,12 @@ impl<'a> EntryCollector<'a> {
         let comment = if is_listed { self.comment(&id)? } else { None };
         let shown = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
         let at = self.opener.now;
-        let basis =
-            EntryBasis { objects: objects.iter().filter_map(|it| it.input).collect(), tlp: strictest(objects, at), at };
+        let basis = EntryBasis {
+            objects: objects.iter().filter_map(|it| it.input).collect(),
+            tlp: strictest(objects, at),
+            at,
+            inherited: BTreeMap::new(),
+        };
         self.collected.push(CollectedEntry { shown, kind, action, sectors, basis });
         self.concerned.extend(concerned.into_iter().filter(|_| is_listed));
         Ok(is_listed)
@@ -146,7 +150,8 @@ fn open_basis<'a>(
     let mut objects = Vec::new();
     for input in &basis.objects.0 {
         let Some(object) = opener.open(&input.uuid)? else { return Ok(None) };
-        if !opener.reader.may_show_text_about(input, basis.tlp, &object.view)? {
+        let inherited = basis.inherited.get(&input.uuid.hyphenated());
+        if !opener.reader.may_show_text_about(input, basis.tlp, inherited, &object.view)? {
             return Ok(None);
         }
         objects.push(object);

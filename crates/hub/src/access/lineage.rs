@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::MarkingClass;
+use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
 
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
@@ -15,6 +17,16 @@ use crate::catalog::TransferOrigin;
 use crate::catalog::lineage::{self, LineageSource};
 use crate::inputs::DerivationInput;
 use crate::publish::derived::{ALL_VERSIONS, RaisedParts, may_quote};
+
+/// The restrictions that an unpublished text has inherited from one input. They are stored with the text, so that they outlast
+/// the versions that stated them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InheritedMarkings {
+    /// The newest version that was compared.
+    compared: u64,
+    /// Each [`MarkingClass`], encoded.
+    classes: BTreeSet<Vec<u8>>,
+}
 
 impl ObjectHandle {
     /// Refers to this version as an input of a derived object. Use it only for objects that the author's [`Reader`] returned.
@@ -36,12 +48,39 @@ impl Reader<'_> {
         uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
     }
 
+    /// Adds to `kept` what a text about `input` inherits from the versions that were stored since the last call.
+    pub fn inherit_markings(
+        &self,
+        input: &DerivationInput,
+        seen: Tlp,
+        kept: &mut InheritedMarkings,
+    ) -> Result<(), StoreError> {
+        let catalog = &self.access.catalog;
+        let Some(version) = input.version else { return Ok(()) };
+        let Some(current) = catalog.current(&input.uuid)?.live() else { return Ok(()) };
+        let source = LineageSource { uuid: input.uuid, version, origin: current.origin };
+
+        // A version that waits for review may have any number, and must not make later calls skip those below it.
+        let newest = current.object.version.0;
+        let compared = kept.compared.max(version.0);
+        let mut copies = catalog.store.catalog.object_records(&input.uuid)?;
+        copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > compared);
+
+        for later in BTreeSet::from_iter(copies.iter().map(|copy| copy.object.version)) {
+            let raised = RaisedParts::since(catalog, &source, &(later..=later), self.access.log.now())?.confirmed();
+            kept.classes.extend(raised.inherited_by(seen).map(codec::encode));
+        }
+        kept.compared = compared.max(newest);
+        Ok(())
+    }
+
     /// Whether an unpublished text about `input` may go to those who get `shown` of its current version. The author saw the parts
     /// up to the label `seen`, and the text inherits every restriction that a later version has put on one of them.
     pub fn may_show_text_about(
         &self,
         input: &DerivationInput,
         seen: Tlp,
+        kept: Option<&InheritedMarkings>,
         shown: &VerifiedView,
     ) -> Result<bool, StoreError> {
         let catalog = &self.access.catalog;
@@ -57,6 +96,10 @@ impl Reader<'_> {
         let now = self.access.log.now();
         let raised = RaisedParts::since(catalog, &source, &ALL_VERSIONS, now)?;
         let mut inherited = Vec::from_iter(raised.inherited_by(seen).cloned());
+        for encoded in kept.into_iter().flat_map(|kept| &kept.classes) {
+            let Ok(class) = minicbor::decode::<MarkingClass>(encoded) else { return Ok(false) };
+            inherited.push(class);
+        }
         if raised.has_gaps {
             inherited.extend(catalog.summary(&current)?.into_iter().flat_map(|summary| summary.classes));
         }

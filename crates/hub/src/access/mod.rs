@@ -57,6 +57,7 @@ pub use handle::ObjectHandle;
 pub use history::{Unavailability, UnitHistory};
 pub use inventory::{ChangePage, LiveVersion};
 pub use lanes::{READERS_MAX, ReadLane};
+pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use output::{CarriedMarkings, OutputTarget};
 pub use principal::Principal;

@@ -9,6 +9,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use super::limits::HOLD_SECONDS_MAX;
 use super::report::{hold_answer, outcome_answer, planned_answer};
 use super::response::{AffectedObject, PublishResponse, PublishedObject};
+use super::still_held::StillHeld;
 use super::{
     ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived, hold, related, repeat, returning, unconfirmed,
 };
@@ -129,6 +130,17 @@ pub(super) fn release_for(
 }
 
 pub(super) fn carry_out(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
+    let still_held = StillHeld::find(service, &draft.plans);
+    let mut answer = carry_out_with_retries(service, request, draft)?;
+    still_held.warn(&mut answer.objects);
+    Ok(answer)
+}
+
+fn carry_out_with_retries(
     service: &Publisher,
     request: &ReleaseRequest,
     mut draft: DocumentPlans,

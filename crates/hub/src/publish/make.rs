@@ -34,7 +34,7 @@ use super::imported::ForeignView;
 use super::limits::DELIVERY_BYTES_MAX;
 use super::patches::patch_for;
 use super::supersede::{SupersessionNotice, notice_key};
-use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher, input_leaves};
+use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher, input_leaves, logged_owner};
 use crate::catalog::ownership::{UNKNOWN_ROOT, accepted_versions};
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::catalog::{ObjectIdentity, ObjectIndexData};
@@ -329,6 +329,7 @@ fn release_leaf(
     if let Some((history, _)) = planned.history.as_deref() {
         history.add_to_table(&mut audit)?;
     } else {
+        logged_owner::add_to_table(service, planned, &mut audit)?;
         input_leaves::add_to_table(service, planned, &mut audit)?;
     }
     let share = ReleaseShare {

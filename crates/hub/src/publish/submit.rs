@@ -9,6 +9,7 @@ use data_encoding::BASE64;
 
 use super::dispatch::{PublishCaller, forecast, keep_unreleased, release, release_for};
 pub use super::dispatch::{PublishMode, ReleaseRequest};
+use super::still_held::StillHeld;
 use super::{
     PublishDocument, Publisher, affected, derived, destroy_by, planning, related, repeat, republish, returning,
 };
@@ -134,6 +135,7 @@ impl Publisher {
                 }
                 objects.push(object);
             }
+            StillHeld::find(service, &plans).warn(&mut objects);
             let plan = if plan_out { Some(write_down(service, &plans, &order)?) } else { None };
             Ok(PublishResponse { objects, plan, hold: None })
         })

@@ -85,6 +85,8 @@ pub(super) fn lock_own_event(
     reader: &EventReader<'_>,
     name: EventName,
 ) -> Result<(ContributionEntry, EventView, EventLock)> {
+    reader.restore_contribution(name)?;
+
     let Some(known) = reader.own_contribution(name)? else {
         return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
     };

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::outbound::OutboundError;
-use cresset_hub::catalog::ownership::source_organisation;
+use cresset_hub::catalog::ownership::{Owner, source_organisation};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::PublishError;
 use cresset_hub::publish::request::PublishQuery;
@@ -67,7 +67,12 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
     for (event, waiting) in due {
         match process(connector, source, state, &event, &waiting).await {
             Ok((outcome, detail)) => {
-                let is_theirs = waiting.is_theirs || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
+                // After a restore, only the hub's register knows what this connector published since the backup.
+                let is_recovered = outcome == SyncOutcome::Unchanged
+                    && connector.publisher.owner(&event)? == Some(Owner::Organisation(organisation(connector)));
+                let is_theirs = waiting.is_theirs
+                    || is_recovered
+                    || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
                 let attempts = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
                 let entry = SyncEntry::new(waiting.version, outcome, detail);
                 state.record(vec![(event, SyncEntry { is_theirs, failures: attempts, ..entry })])?;

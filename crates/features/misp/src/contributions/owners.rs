@@ -1,6 +1,7 @@
 //! Records which organisation owns each contributed event in the hub's register of object owners.
 
 use cresset_gateway::storage::GatewayStorage;
+use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::OwnershipClaim;
@@ -25,6 +26,22 @@ impl Contributions {
     pub(crate) fn is_of_others(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<bool> {
         let is_of_others = self.publisher.is_of_others(&claim_of(*event, *organisation, None));
         is_of_others.map_err(|error| ContributionError::Hold(error.to_string()))
+    }
+
+    /// The live version of an event that belongs to `organisation` but has no entry here, as after a restore.
+    pub(crate) fn version_without_entry(
+        &self,
+        event: &ObjectUuid,
+        organisation: &ObjectUuid,
+    ) -> Result<Option<ObjectVersion>> {
+        if self.queue.find(event, organisation)?.is_some()
+            || self.publisher.owner(event)? != Some(Owner::Organisation(*organisation))
+        {
+            return Ok(None);
+        }
+
+        let live = self.publisher.live_local(event)?;
+        Ok(live.filter(|live| live.media_type() == MISP_MEDIA_TYPE).map(|live| live.version()))
     }
 
     /// Registers the owner of an event that is about to be published. Returns the previous entry, for [`Self::disclaim`].

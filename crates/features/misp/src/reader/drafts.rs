@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use cresset_hub::access::{ALL_OBJECTS, AuthorisedView, Memo, ObjectHandle, Query, SearchTerm};
 use cresset_interop::misp::server::{EventName, IndexEntry, PackedEntry, ServedEvent, first_uuid};
 use cresset_policy::ExportSurface;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use serde_json::{Value, json};
 
@@ -78,7 +78,49 @@ impl EventReader<'_> {
                 own.insert(event, source_version.unwrap_or(version).0);
             }
         }
+
+        for event in events {
+            if let Some(version) = self.version_without_entry(event)? {
+                own.insert(*event, version.0);
+            }
+        }
         Ok(own)
+    }
+
+    /// Gives a visible event of the account's organisation its entry back, if that is lost. Its authors stay unknown.
+    pub(crate) fn restore_contribution(&self, name: EventName) -> Result<()> {
+        let EventName::Uuid(event) = self.events.ids.resolve(name)? else { return Ok(()) };
+        // Checked before locking too, so that nobody can lock another organisation's event.
+        if self.version_without_entry(&event)?.is_none() {
+            return Ok(());
+        }
+
+        let Some(_lock) = self.contributions().try_lock(event) else { return Ok(()) };
+        let Some(version) = self.version_without_entry(&event)? else { return Ok(()) };
+        self.contributions().queue.close(Contribution {
+            event,
+            version,
+            title: String::new(),
+            organisation: self.account.organisation.uuid,
+            account: self.account.id,
+            bytes: 0,
+            since: self.now(),
+            state: ContributionStatus::Published,
+            published: Some(version),
+            authors: Some(Vec::new()),
+            source_version: None,
+            published_authors: None,
+            replaces: None,
+            layout: None,
+        })?;
+        Ok(())
+    }
+
+    fn version_without_entry(&self, event: &ObjectUuid) -> Result<Option<ObjectVersion>> {
+        match self.contributions().version_without_entry(event, &self.account.organisation.uuid)? {
+            Some(version) if self.sees(event)? => Ok(Some(version)),
+            _ => Ok(None),
+        }
     }
 
     /// The visible part of a draft. The account that changed it last gets its status even if policy hides all of it.

@@ -1,5 +1,8 @@
 //! The draft as it is stored.
 
+use std::collections::BTreeMap;
+
+use cresset_hub::access::InheritedMarkings;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::subject::SubjectValueMatcher;
 use cresset_interop::alert::tlp_label;
@@ -61,6 +64,9 @@ pub(crate) struct EntryBasis {
     pub(crate) tlp: Tlp,
     /// When that was, in POSIX seconds.
     pub(crate) at: u64,
+    /// What the comment has inherited from later versions, by hyphenated UUID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) inherited: BTreeMap<String, InheritedMarkings>,
 }
 
 impl Default for DraftTexts {
@@ -77,7 +83,8 @@ impl DraftTexts {
 
 impl EntryChoice {
     pub(super) fn new(entry: &str) -> Self {
-        let basis = EntryBasis { objects: DerivationInputs::default(), tlp: Tlp::Clear, at: 0 };
+        let basis =
+            EntryBasis { objects: DerivationInputs::default(), tlp: Tlp::Clear, at: 0, inherited: BTreeMap::new() };
         Self { entry: entry.to_owned(), state: EntryState::Listed, comment: String::new(), label: Tlp::Clear, basis }
     }
 

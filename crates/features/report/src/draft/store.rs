@@ -53,13 +53,13 @@ impl DraftStore {
         Ok(())
     }
 
-    /// Destroys the comments on objects that are gone.
+    /// Destroys the comments on objects that are gone, and stores the restrictions that the others have inherited.
     pub(crate) fn sweep(&self) -> Result<(), ServiceError> {
         self.update(|_| Ok(()))?;
         if std::mem::take(&mut *self.writing.lock()) {
             self.context.storage.purge().inspect_err(|_| *self.writing.lock() = true)?;
         }
-        Ok(())
+        self.update(|draft| self.inherit_markings(draft))
     }
 
     pub(crate) fn search(
@@ -81,6 +81,21 @@ impl DraftStore {
         Ok(self.context.storage.key_values(Dataset::ReportDraft).encrypted().get_json(ROW)?.unwrap_or_default())
     }
 
+    fn inherit_markings(&self, draft: &mut Draft) -> Result<(), ServiceError> {
+        let alive = Arc::new(());
+        let principal = internal_principal("report", Client::new(ClientKind::Person));
+        let reader = self.context.access.reader(principal, OUTPUT, Arc::downgrade(&alive));
+
+        for choice in draft.choices.iter_mut().filter(|choice| !choice.comment.is_empty()) {
+            let basis = &mut choice.basis;
+            for object in &basis.objects.0 {
+                let kept = basis.inherited.entry(object.uuid.hyphenated()).or_default();
+                reader.inherit_markings(object, basis.tlp, kept)?;
+            }
+        }
+        Ok(())
+    }
+
     /// A comment goes with any object that it rests on, a pin with the last one. Returns whether a comment went.
     fn forget_withdrawn(&self, draft: &mut Draft) -> Result<bool, ServiceError> {
         let alive = Arc::new(());
@@ -99,6 +114,9 @@ impl DraftStore {
                 if matches!(status, VersionStatus::Withdrawn | VersionStatus::ErasedHere) {
                     has_lost_comment |= !std::mem::take(&mut choice.comment).is_empty();
                 }
+            }
+            if choice.comment.is_empty() {
+                choice.basis.inherited.clear();
             }
             if !choice.is_void() && (objects.is_empty() || !choice.basis.objects.0.is_empty()) {
                 draft.choices.push(choice);

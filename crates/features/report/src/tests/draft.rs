@@ -134,6 +134,12 @@ async fn a_comment_follows_a_value_that_is_raised_and_ignores_one_that_is_added(
 
     publish(vec![domain("a", &[])]).await;
     assert!(!shows("green").await, "removing the value does not lift its restriction");
+
+    cresset_tasks::block_in_place(|| bench.reports.draft.sweep()).unwrap();
+    for _ in 0..32 {
+        publish(vec![domain("a", &[])]).await;
+    }
+    assert!(!shows("green").await, "the restriction outlasts the versions that are compared");
 }
 
 #[tokio::test(flavor = "multi_thread")]

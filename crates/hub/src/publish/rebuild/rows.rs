@@ -1,4 +1,4 @@
-//! Restores what a publish writes beside the copy: idempotency keys, inputs, version numbering and the row of a feed.
+//! Restores what a publish writes beside the copy: its owner, idempotency keys, inputs, version numbering and the row of a feed.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,15 @@ use crate::publish::make::publish_key;
 use crate::publish::numbering::{numbered, numbered_key};
 use crate::publish::stored::stored_object;
 use crate::publish::supersede::notice_key;
-use crate::publish::{Publisher, input_leaves};
+use crate::publish::{Publisher, input_leaves, logged_owner};
 
 pub(super) fn restore(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
     if release.is_import() {
         return Ok(());
     }
+
+    logged_owner::restore(service, &release.object, &release.audit)?;
 
     let inputs = input_leaves::of_table(&release.audit).or_else(|| parents(&release.shares));
     restore_inputs(service, &copy.object, inputs)?;

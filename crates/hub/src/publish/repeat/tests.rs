@@ -151,3 +151,21 @@ async fn other_recipients_are_added_and_the_remaining_holders_are_named() {
         assert_eq!(warning(publish(&hub, &file, json!({ "to": "LU,EE" })).await), None);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stricter_options_name_the_publish_that_stays_on_hold() {
+    let hub = TestHub::start(|_| ()).await;
+    let file = event(1, 100, "tlp:amber", "tlp:amber");
+    publish(&hub, &file, json!({ "to": "EE,LU", "hold_s": 600 })).await;
+    let undo = format!("`cresset publish undo {}`", hub.services.publisher.held().unwrap()[0].0.0);
+
+    for (query, is_stricter) in [
+        (json!({ "to": "EE,LU", "dry_run": true }), false),
+        (json!({ "to": "EE,LU", "retention": "7d", "dry_run": true }), true),
+        (json!({ "to": "EE", "hold_s": 600 }), true),
+        (json!({ "to": "EE", "hold_s": 0 }), true),
+    ] {
+        let warnings = publish(&hub, &file, query.clone()).await.warnings;
+        assert_eq!(warnings.iter().any(|warning| warning.contains(&undo)), is_stricter, "{query}");
+    }
+}
