@@ -21,7 +21,7 @@ use serde::Serialize;
 use super::{LifecycleService, losses, own_envelopes, rebuild};
 use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
-use crate::log::{erasures, opening_backup};
+use crate::log::{erasures, opening_backup, opening_journal};
 use crate::policy::PolicyError;
 
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -165,6 +165,8 @@ async fn openings(
         }
         candidates = left;
     }
+    cresset_tasks::block_in_place(|| opening_journal::import(&lifecycle.log))?;
+
     // A backup may hold what was erased after it was made.
     erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
     erasures::apply(&lifecycle.log)?;

@@ -10,7 +10,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
-use super::{LocalLog, mark, set_mark};
+use super::{LocalLog, mark, opening_journal, set_mark};
 
 /// Cursor with the log size up to which this is done.
 const DONE: &str = "own-log/erasures";
@@ -66,6 +66,7 @@ fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     if let Some(extent) = extent {
         erase_objects(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
+            opening_journal::erase(local, &leaf.hash())?;
             local.store.logs.erase_opening(&local.id, target)?;
         }
     }

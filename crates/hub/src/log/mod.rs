@@ -7,6 +7,7 @@ pub mod erasures;
 pub mod halt;
 pub mod log_keys;
 pub mod opening_backup;
+pub(crate) mod opening_journal;
 pub(crate) mod outbox;
 mod private;
 pub mod proofs;

@@ -62,6 +62,11 @@ pub fn done(local: &LocalLog, backup: &NextLogBackup) -> Result<(), StoreError> 
     set_mark(local, DONE, backup.to.0)
 }
 
+/// Makes the next backup start at `first` or earlier.
+pub(super) fn rewind(local: &LocalLog, first: LeafIndex) -> Result<(), StoreError> {
+    set_mark(local, DONE, mark(local, DONE)?.min(first.0))
+}
+
 /// Hubs that keep a log's backups under the current roster.
 pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
     let snapshot = local.membership.snapshot();

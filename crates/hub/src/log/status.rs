@@ -64,6 +64,10 @@ pub struct LogState {
     pub(crate) rebuild_queued: Notify,
     /// Held while that queue is changed or worked off.
     pub(crate) rebuilding: Mutex<()>,
+    /// The row that takes the next journaled openings. Held while any of those rows is changed.
+    pub(crate) opening_row: Mutex<usize>,
+    /// Held while a backup of openings is made, or its start is moved. Never taken before `opening_row`.
+    pub(crate) backing_up: Mutex<()>,
     /// A pending approval to override the start-up check.
     pub operators: TwoPersonRule,
     /// A pending approval of a roster that lacks the old quorum.

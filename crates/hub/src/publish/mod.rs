@@ -250,6 +250,8 @@ pub struct PlannedPublish {
     pub(crate) remaining_holders: BTreeSet<HubId>,
     /// The earlier views that end whether or not this version arrives. Known after `preview` or [`execute`].
     pub(crate) superseded: Option<Box<SupersededViews>>,
+    /// Set if it has a direct view whose openings could not be journaled.
+    pub(crate) has_unjournaled_openings: bool,
     /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after `preview`.
     pub(crate) is_kept_here: bool,
 }

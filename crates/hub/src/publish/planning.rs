@@ -151,6 +151,7 @@ impl<'a> Planner<'a> {
             has_unknown_holders: false,
             remaining_holders: BTreeSet::new(),
             superseded: None,
+            has_unjournaled_openings: false,
             is_kept_here: false,
         })
     }

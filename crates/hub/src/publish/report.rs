@@ -31,6 +31,13 @@ pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> P
     if answer.refused.is_none() {
         answer.queued = service.queued(planned);
     }
+    if planned.has_unjournaled_openings {
+        answer.warnings.push(
+            "the journal does NOT record this release, so its TLP:RED parts may be impossible to withdraw after a lost disk; \
+             make a backup now, and check the disks and the connections to other hubs"
+                .to_owned(),
+        );
+    }
     if service.unjournaled.lock().contains_key(&planned.plan.object) {
         answer.warnings.push(
             "the journal does NOT record yet that its earlier versions are superseded, so a restore could bring them back; \

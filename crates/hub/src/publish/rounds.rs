@@ -22,6 +22,7 @@ use super::{
 };
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::is_durable;
+use crate::log::opening_journal::{self, JournaledOpening};
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::parallel;
@@ -359,6 +360,8 @@ impl<'a> AppendPipeline<'a> {
             return;
         }
         (self.next_leaves, self.next_bytes) = (0, 0);
+        self.journal_openings();
+
         let mut round = Vec::new();
         let mut appends = Vec::new();
         let turn = self.service.policy.turn();
@@ -384,6 +387,30 @@ impl<'a> AppendPipeline<'a> {
         self.under_way.push_back(round);
         while self.under_way.len() > ROUNDS_UNDER_WAY {
             self.wait_for_oldest();
+        }
+    }
+
+    /// Journals the openings of the next appends that have a direct view, before any recipient can have that view.
+    fn journal_openings(&mut self) {
+        let mut openings = Vec::new();
+        let mut plans = Vec::new();
+        for (_, planned, made) in &mut self.next {
+            if made.leaves.iter().any(|leaf| !leaf.deliveries.is_empty()) {
+                openings.extend(made.leaves.iter().filter_map(JournaledOpening::of));
+                plans.push(planned);
+            }
+        }
+        if plans.is_empty() {
+            return;
+        }
+
+        // The version may be a restriction, so the response warns instead of failing.
+        let is_kept = opening_journal::keep(&self.service.log, openings).unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot journal the openings of a direct delivery; check the disks");
+            false
+        });
+        for planned in plans {
+            planned.has_unjournaled_openings = !is_kept;
         }
     }
 

@@ -19,13 +19,14 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::heartbeat::{DueLeaf, Heartbeat};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::queues::QueueNumber;
-use cresset_provenance::{NewLeaf, StoreError};
+use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{Replicator, gate};
 use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
+use crate::log::opening_journal;
 use crate::log::records::record;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -165,7 +166,7 @@ impl HeartbeatWriter {
         match self.append(leaf) {
             // The leaf is still queued, and a second one would add nothing.
             Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
-            done => done.map(|()| false),
+            done => done.map(|_| false),
         }
     }
 
@@ -188,10 +189,20 @@ impl HeartbeatWriter {
         let audit_bytes = audit.to_bytes();
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
         let record = record(codec::encode(&share), audit_bytes)?;
+
+        let backing_up = self.sync.log.state.backing_up.lock();
+        let covered = opening_backup::backed_up(&self.sync.log)?;
         let backup = opening_backup::next(&self.sync.log, &record)?;
         let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
-        self.append(NewLeaf { statements: numbers, ..leaf })?;
+        let answer = self.append(NewLeaf { statements: numbers, ..leaf })?;
         opening_backup::done(&self.sync.log, &backup)?;
+        drop(backing_up);
+
+        if let AppendResponse::Signed { first, .. } = answer
+            && let Err(error) = opening_journal::prune(&self.sync.log, covered, first)
+        {
+            tracing::warn!(%error, "backed-up openings stay in the journal until the next time slot");
+        }
         if !backup.more {
             self.sync.store.cursors.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
         }
@@ -199,10 +210,10 @@ impl HeartbeatWriter {
     }
 
     /// Uses the urgent lane, because a peer's report of this log's head goes stale.
-    fn append(&self, leaf: NewLeaf) -> Result<(), HeartbeatError> {
+    fn append(&self, leaf: NewLeaf) -> Result<AppendResponse, HeartbeatError> {
         match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
             // A queued leaf will be written after the current flush.
-            answer if is_durable(&answer) => Ok(()),
+            answer if is_durable(&answer) => Ok(answer),
             answer => Err(HeartbeatError::NotWritten(format!("{answer:?}"))),
         }
     }
@@ -261,7 +272,7 @@ mod tests {
         let maker = hub.services.log.maker(false);
         let leaf = |_| maker.private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
         let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
-        assert!(matches!(answer, cresset_provenance::AppendResponse::Signed { .. }), "{answer:?}");
+        assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
 
         let mut overdue = VecDeque::from([DueLeaf::Heads]);
         assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());

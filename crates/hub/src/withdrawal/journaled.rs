@@ -87,14 +87,24 @@ impl Withdrawals {
 
     /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
     pub(crate) fn hide_unapplied(&self) -> Result<Vec<String>, StoreError> {
-        let applied = self.store.cursors.cursor_names(APPLIED)?;
-        let mut names = self.store.cursors.cursor_names(ORDER)?;
-        names.retain(|name| applied.binary_search(name).is_err());
+        let names = self.unapplied()?;
         // A hub must start on a full disk; `finish` tries again.
         for error in names.iter().filter_map(|name| self.hide_copies(name).err()) {
             tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
         }
         Ok(names)
+    }
+
+    fn unapplied(&self) -> Result<Vec<String>, StoreError> {
+        let applied = self.store.cursors.cursor_names(APPLIED)?;
+        let mut names = self.store.cursors.cursor_names(ORDER)?;
+        names.retain(|name| applied.binary_search(name).is_err());
+        Ok(names)
+    }
+
+    /// Completes the requests that have waited for an opening. The caller has followed the local log to its end.
+    pub(super) fn finish_waiting(&self) -> Result<(), ServiceError> {
+        self.unapplied()?.iter().try_for_each(|name| self.finish(name))
     }
 
     /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
@@ -137,18 +147,29 @@ impl Withdrawals {
         views.retain(|ReleasedView { leaf, .. }| {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
         });
+
         let mut unlogged = Vec::new();
+        let mut withdrawn = Vec::new();
         for view in &views {
             let LeafRef { log, index, .. } = view.leaf;
-            let needs_leaf = match view.is_direct {
-                true => self.store.logs.opening(&log, index)?.is_some(),
-                // If this hub no longer has the view, a logged withdrawal creates a case but no register entry.
-                false => !is_withdrawn(&self.store, &log, index)?,
-            };
-            unlogged.extend(needs_leaf.then(|| view.clone()));
+            // The leaf for a direct view derives from its opening, so the request waits until that is recovered.
+            if view.is_direct && self.store.logs.opening(&log, index)?.is_none() {
+                continue;
+            }
+
+            // If this hub no longer has the view, a logged withdrawal creates a case but no register entry.
+            if view.is_direct || !is_withdrawn(&self.store, &log, index)? {
+                unlogged.push(view.clone());
+            }
+            withdrawn.push(view.clone());
         }
+
         self.log_withdrawal(&order, &unlogged)?;
-        self.register_withdrawal(&order, &views, stored.at)?;
+        self.register_withdrawal(&order, &withdrawn, stored.at)?;
+        if withdrawn.len() < views.len() {
+            tracing::warn!("a withdrawal from the journal needs a private opening that is lost; run `cresset recover`");
+            return Ok(());
+        }
         Ok(self.mark_applied(name)?)
     }
 }

@@ -42,6 +42,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
+        self.finish_waiting()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
             self.complete_withdrawals(&uuid)?;
             self.examine_successors(&uuid, &copies)?;

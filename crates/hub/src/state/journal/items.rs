@@ -10,6 +10,7 @@ pub(super) const ROWS: &[&str] = &[
     "private/legal-hold/",
     "private/matching/received/",
     "private/matching/usage/",
+    "private/own-log/openings/",
     "private/subscriptions/",
     "private/withdrawal/order/",
     "retention/pruned/",

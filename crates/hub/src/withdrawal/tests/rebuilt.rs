@@ -11,7 +11,7 @@ use super::restored::{back_up, restore};
 use super::{envelopes, event, green, id, is_served, publish, receipt, replicate, two_hubs, withdraw, work};
 use crate::ingest::{ArrivalRoute, take};
 use crate::lifecycle::rebuild;
-use crate::log::{outbox, rebuild_queue};
+use crate::log::{opening_journal, outbox, rebuild_queue};
 use crate::publish::history::PublishedVersion;
 use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, until_signed};
@@ -24,6 +24,11 @@ fn red(number: u8, version: u64) -> Vec<u8> {
 
 /// Restores the backup, and gives back the log and the announced envelopes. Returns the openings that peers keep.
 async fn lose_disk(hub: TestHub) -> (TestHub, Vec<BackedUpLeaf>) {
+    lose_disk_after(hub, |_| ()).await
+}
+
+/// Like [`lose_disk`], but no peer has what `unseen` logs.
+async fn lose_disk_after(hub: TestHub, unseen: impl FnOnce(&HubServices)) -> (TestHub, Vec<BackedUpLeaf>) {
     let log = hub.services.log.id;
     let logs = &hub.services.store.logs;
     block_in_place(|| hub.services.log.writer.pause());
@@ -37,6 +42,7 @@ async fn lose_disk(hub: TestHub) -> (TestHub, Vec<BackedUpLeaf>) {
         }
     }
 
+    unseen(&hub.services);
     let hub = restore(hub, |_| ()).await;
     let HubServices { store, ingest, log: local, .. } = &hub.services;
     block_in_place(|| {
@@ -139,6 +145,50 @@ async fn a_lost_version_hides_its_predecessor_and_is_withdrawn_with_all_its_copi
         assert!(!is_served(&peer, number));
         assert_eq!(receipt(&hub.services, &peer, number), Receipt::Revoked);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_direct_view_of_the_last_slot_is_withdrawn_with_its_journaled_opening() {
+    let (hub, peer) = two_hubs().await;
+    back_up(&hub);
+    for number in [1, 2] {
+        publish(&hub, red(number, 100), Some("EE")).await;
+    }
+    replicate(&hub.services, &peer);
+
+    let (hub, _) = lose_disk(hub).await;
+    block_in_place(|| opening_journal::import(&hub.services.log)).unwrap();
+    recover(&hub.services, &[]);
+
+    for number in [1, 2] {
+        assert!(is_served(&peer, number));
+        assert_eq!(withdraw(&hub.services, number, Class::Error).hubs, [peer.log.me].into());
+        replicate(&hub.services, &peer);
+        assert!(!is_served(&peer, number));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_withdrawal_of_a_direct_view_waits_for_its_opening() {
+    let (hub, peer) = two_hubs().await;
+    back_up(&hub);
+    publish(&hub, red(1, 100), Some("EE")).await;
+    replicate(&hub.services, &peer);
+
+    let unseen = |hub: &HubServices| {
+        block_in_place(|| hub.log.writer.resume()).unwrap();
+        hub.log.writer.override_gate();
+        withdraw(hub, 1, Class::Error);
+    };
+    let (hub, _) = lose_disk_after(hub, unseen).await;
+    block_in_place(|| hub.services.withdrawals.finish_waiting()).unwrap();
+    replicate(&hub.services, &peer);
+    assert!(is_served(&peer, 1));
+
+    block_in_place(|| opening_journal::import(&hub.services.log)).unwrap();
+    recover(&hub.services, &[]);
+    replicate(&hub.services, &peer);
+    assert!(!is_served(&peer, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
