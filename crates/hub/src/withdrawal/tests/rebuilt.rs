@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::restored::{back_up, restore};
 use super::{envelopes, event, green, id, is_served, publish, receipt, replicate, two_hubs, withdraw, work};
+use crate::catalog::ownership::{Claimant, Owner};
 use crate::ingest::{ArrivalRoute, take};
 use crate::lifecycle::rebuild;
 use crate::log::{opening_journal, outbox, rebuild_queue};
@@ -72,6 +73,23 @@ fn recover(hub: &HubServices, openings: &[BackedUpLeaf]) {
 
 fn examine(hub: &HubServices) {
     block_in_place(|| while hub.withdrawals.examine_new_versions().unwrap() {});
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_organisation_owns_again_what_it_published_and_not_what_it_only_claimed() {
+    let hub = TestHub::start(|_| ()).await;
+    back_up(&hub);
+    for (number, claimed) in [(1, 100), (2, 50)] {
+        let claimant = Claimant { organisation: id(9), version: Some(ObjectVersion(claimed)) };
+        hub.services.catalog.set_claimant(&id(number), Some(claimant)).unwrap();
+        publish(&hub, event(number, 100, "tlp:green", "tlp:green"), None).await;
+    }
+
+    let (hub, openings) = lose_disk(hub).await;
+    recover(&hub.services, &openings);
+
+    assert_eq!(hub.services.catalog.owner(&id(1)).unwrap(), Some(Owner::Organisation(id(9))));
+    assert_eq!(hub.services.catalog.owner(&id(2)).unwrap(), Some(Owner::Operator));
 }
 
 #[tokio::test(flavor = "multi_thread")]
