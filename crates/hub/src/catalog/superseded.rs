@@ -115,11 +115,6 @@ impl DeliveredSuccessor {
     }
 }
 
-/// The strictest marking of the version that superseded a copy and was not admitted on arrival.
-pub(crate) fn successor_marking(store: &Store, record: &ObjectRecord) -> Result<Option<Marking>, StoreError> {
-    Ok(UnservedSuccessor::of(store, &record.object)?.map(|successor| successor.marking))
-}
-
 /// The versions of a local object that must not be served again, and where. Each number includes the versions before it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -217,7 +212,7 @@ pub(crate) struct SupersededViews {
 
 impl SupersededViews {
     /// Whether a hub was given one of the views.
-    pub(crate) fn concerns(&self, hub: &HubId) -> bool {
+    pub(crate) fn was_given_to(&self, hub: &HubId) -> bool {
         self.views.iter().any(|view| view.hubs.contains(hub))
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn patch_for(
         return None;
     }
     // Nobody relays a superseded base, so a hub that was away could not use the patch.
-    if planned.superseded.as_ref().is_some_and(|superseded| view.hubs.iter().any(|hub| superseded.concerns(hub))) {
+    if planned.superseded.as_ref().is_some_and(|superseded| view.hubs.iter().any(|hub| superseded.was_given_to(hub))) {
         return None;
     }
     let base = find_base(service, &planned.parsed.object, &view.hubs);

@@ -107,7 +107,7 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
 
 fn superseded_at(planned: &PlannedPublish) -> Vec<String> {
     let Some(superseded) = &planned.superseded else { return Vec::new() };
-    let hubs = planned.plan.hubs.iter().filter(|hub| superseded.concerns(&hub.hub));
+    let hubs = planned.plan.hubs.iter().filter(|hub| superseded.was_given_to(&hub.hub));
     hubs.map(|hub| hub.country.to_string()).collect()
 }
 

@@ -30,7 +30,7 @@ impl FalsePositives {
 
     /// Adds the reports of a canonical value, for all organisations with the reader's rights.
     pub fn add_to(&self, sightings: &mut AttributeSightings, reader: &Reader<'_>, value: &str) {
-        for report in self.of_value(value).iter().filter(|report| report.is_visible_to(reader)) {
+        for report in self.reports_on(value).iter().filter(|report| report.is_visible_to(reader)) {
             let false_positive = compact(report.reported.0).max(1);
             let times = LatestSightingTimes { false_positive, ..LatestSightingTimes::default() };
             match report.authority {
@@ -53,12 +53,12 @@ impl FalsePositives {
     /// The UUIDs of the sightings that exclude an indicator's values for the reader.
     pub fn sightings_of(&self, reader: &Reader<'_>, indicator: &Indicator) -> BTreeSet<ObjectUuid> {
         let values = values_of(indicator);
-        let reports = values.iter().flat_map(|value| self.of_value(value));
+        let reports = values.iter().flat_map(|value| self.reports_on(value));
         reports.filter(|report| report.counts_for(reader)).map(|report| report.sighting).collect()
     }
 
-    fn of_value(&self, value: &str) -> &[FalsePositive] {
-        self.index.by_digest.get(&self.key.of_value(value)).map(Vec::as_slice).unwrap_or_default()
+    fn reports_on(&self, value: &str) -> &[FalsePositive] {
+        self.index.by_digest.get(&self.key.value_digest(value)).map(Vec::as_slice).unwrap_or_default()
     }
 }
 

@@ -35,7 +35,7 @@ impl SuppressionKey {
     }
 
     /// A digest that identifies a value, and is cheap enough for every row of a block list.
-    pub(crate) fn of_value(&self, value: &str) -> KeyedDigest {
+    pub(crate) fn value_digest(&self, value: &str) -> KeyedDigest {
         siphash(self.values, value)
     }
 }

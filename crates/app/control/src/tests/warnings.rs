@@ -31,7 +31,13 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
         queues.finish_delivery(&delivery.to, number).unwrap();
     }
     assert!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.is_empty());
-    assert!(publish(&hub.control, event(1_700_000_000, "tlp:red", 3), "--to LU --hold 0").await.queued.is_empty());
+
+    // The recipient may have lost its copy since, so the same file is delivered again.
+    assert_eq!(publish(&hub.control, event(1_700_000_000, "tlp:red", 3), "--to LU --hold 0").await.queued.len(), 1);
+    for (number, delivery) in queues.deliveries(1_000).unwrap() {
+        queues.finish_delivery(&delivery.to, number).unwrap();
+    }
+    assert!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.is_empty());
 
     // A new entry is found after the earlier ones were examined.
     publish(&hub.control, event(1_700_000_100, "tlp:red", 3), "--to LU --hold 0").await;

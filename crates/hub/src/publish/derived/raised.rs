@@ -19,7 +19,8 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::marking::may_quote;
 use crate::catalog::lineage::LineageSource;
-use crate::catalog::{Catalog, CurrentVersion, superseded};
+use crate::catalog::superseded::UnservedSuccessor;
+use crate::catalog::{Catalog, CurrentVersion};
 
 /// Every version.
 pub(crate) const ALL_VERSIONS: RangeInclusive<ObjectVersion> = ObjectVersion(0)..=ObjectVersion(u64::MAX);
@@ -67,15 +68,23 @@ impl RaisedParts {
         raised.has_gaps |= later.next().is_some();
 
         // Of a refused or lost version, only the strictest marking is known, and it may be that of any part.
-        let newest = copies.last().unwrap_or(base);
-        let refused = superseded::successor_marking(&catalog.store, newest)?.as_ref().map(MarkingClass::from);
-        let lost = match catalog.current(&source.uuid)? {
-            CurrentVersion::Withdrawn(current) if current.is_content_lost() => strictest_class(&current),
-            _ => None,
-        };
-        for unread in refused.iter().chain(&lost) {
-            if strictest_class(newest).is_none_or(|known| !may_quote(&known, unread, now)) {
-                raised.assumed.insert(unread.clone());
+        // That holds after further versions too, which may have dropped the part.
+        let mut unread = Vec::new();
+        if let Some(successor) = UnservedSuccessor::of(&catalog.store, &base.object)?
+            && copies.iter().all(|copy| copy.object.version != successor.version)
+        {
+            unread.push((successor.version, MarkingClass::from(&successor.marking)));
+        }
+        if let CurrentVersion::Withdrawn(current) = catalog.current(&source.uuid)?
+            && current.is_content_lost()
+        {
+            unread.extend(strictest_class(&current).map(|class| (current.object.version, class)));
+        }
+
+        for (version, class) in unread {
+            let before = copies.iter().rfind(|copy| copy.object.version < version).unwrap_or(base);
+            if strictest_class(before).is_none_or(|known| !may_quote(&known, &class, now)) {
+                raised.assumed.insert(class);
             }
         }
         Ok(raised)

@@ -40,13 +40,19 @@ async fn values_that_ordinary_editions_drop_may_return_everywhere() {
 async fn all_that_a_direct_correction_leaves_out_is_refused() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;
-    edition(&hub, owner, "abcdh").await;
+    let version = |timestamp: u64, letters: &str| {
+        let mut document: serde_json::Value = serde_json::from_str(&event(timestamp, "tlp:green", "")).unwrap();
+        let attribute = |value| json!({ "type": "domain", "value": value, "to_ids": true });
+        document["Event"]["Attribute"] =
+            letters.chars().map(|letter| attribute(format!("c2-{letter}.example"))).collect();
+        document.to_string()
+    };
+    let uuid = publish(owner, "misp", &version(1_780_000_000, "abcdh")).await;
     replicate(owner, &peer);
 
-    let feed = find(owner, "c2-a.example").objects.remove(0).uuid;
-    withdraw(owner, ObjectUuid::parse_hyphenated(&feed).unwrap(), Class::PersonalData);
-    for letters in ["cdh", "cd"] {
-        edition(&hub, owner, letters).await;
+    withdraw(owner, uuid, Class::PersonalData);
+    for (timestamp, letters) in [(1_780_000_100, "cdh"), (1_780_000_200, "cd")] {
+        publish(owner, "misp", &version(timestamp, letters)).await;
         (0..2).for_each(|_| replicate(owner, &peer));
     }
 
