@@ -189,6 +189,8 @@ impl Iterator for Tokens<'_> {
 fn first_character(text: &str) -> Option<(char, usize)> {
     let first = text.chars().next()?;
     let decoded = match first {
+        // The usual case: no encoding begins with these.
+        'a'..='z' | 'A'..='Z' | '0'..='9' => return Some((first, 1)),
         '%' => percent_encoded(text),
         _ => refang::at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
     };

@@ -113,7 +113,9 @@ fn missing_labels<'l>(stated: &[&str], labels: &'l ElementLabels, event: Option<
 
     // Clients prefer an element's own label to the event's, even if it is wider. Some drop the event's TLP for any own label.
     let needs_pap = has_own(PAP_PREFIX);
-    let needs_tlp = needs_pap || has_own(TLP_PREFIX);
+    // A copy of a wide label would protect nothing, and could outlive a stricter version at a server.
+    let is_wide = labels.tags.iter().any(|label| label == "tlp:green" || label == "tlp:clear");
+    let needs_tlp = (needs_pap && !is_wide) || has_own(TLP_PREFIX);
 
     let mut missing = Vec::new();
     for label in &labels.tags {
