@@ -14,6 +14,8 @@ pub(crate) type Request = (String, Vec<(&'static str, String)>);
 /// A signed-in browser without scripts.
 pub(crate) struct Browser {
     http: Client,
+    /// Keeps no idle connection, which the hub might close while a form is on its way.
+    for_forms: Client,
     origin: String,
     cookie: String,
     token: String,
@@ -38,7 +40,9 @@ impl Browser {
         let cookie =
             response.headers().get(SET_COOKIE).context("the sign-in link returned no session cookie")?.to_str()?;
         let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
-        let mut browser = Self { http: client().build()?, origin: origin.to_owned(), cookie, token: String::new() };
+        let for_forms = client().pool_max_idle_per_host(0).build()?;
+        let mut browser =
+            Self { http: client().build()?, for_forms, origin: origin.to_owned(), cookie, token: String::new() };
         let html = browser.open(get("/health")).await?;
         let token = html.split_once(r#"name="token" value=""#).and_then(|(_, rest)| rest.split_once('"'));
         browser.token = token.context("the page has no form token")?.0.to_owned();
@@ -60,7 +64,7 @@ impl Browser {
     /// Posts a form. Returns the path and the text of the page that it leads to.
     pub(crate) async fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
         let form = [fields, &[("token", &self.token)]].concat();
-        let request = self.http.post(format!("{}{path}", self.origin)).header(ORIGIN, &self.origin).form(&form);
+        let request = self.for_forms.post(format!("{}{path}", self.origin)).header(ORIGIN, &self.origin).form(&form);
         let response = request.header(COOKIE, &self.cookie).send().await?;
 
         let status = response.status();

@@ -21,6 +21,7 @@ pub(crate) struct Client {
     pub(crate) url: String,
     pub(crate) key: String,
     pub(super) http: Http,
+    tls: ClientConfig,
 }
 
 #[derive(Deserialize)]
@@ -48,13 +49,19 @@ impl Client {
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
         let tls = tls.with_root_certificates(roots).with_no_client_auth();
-        let http = Http::builder().use_preconfigured_tls(tls).no_proxy().build()?;
-        Ok(Self { url: format!("https://127.0.0.1:{}", hub.site.national_port), key: added.key, http })
+        let http = Http::builder().use_preconfigured_tls(tls.clone()).no_proxy().build()?;
+        Ok(Self { url: format!("https://127.0.0.1:{}", hub.site.national_port), key: added.key, http, tls })
+    }
+
+    /// The same account on new connections.
+    pub(crate) fn reconnected(&self) -> Result<Self> {
+        let http = Http::builder().use_preconfigured_tls(self.tls.clone()).no_proxy().build()?;
+        Ok(Self { http, ..self.with_key(self.key.clone()) })
     }
 
     /// Another account at the same hub, on the same connections.
     pub(crate) fn with_key(&self, key: String) -> Self {
-        Self { url: self.url.clone(), key, http: self.http.clone() }
+        Self { url: self.url.clone(), key, http: self.http.clone(), tls: self.tls.clone() }
     }
 
     pub(crate) fn request(&self, method: Method, target: &str) -> RequestBuilder {

@@ -84,8 +84,9 @@ impl<'a> Hubs<'a> {
         self.network.hub(member as usize)
     }
 
-    pub(super) fn client(&self, member: Member, account: Account) -> &Client {
-        &self.clients[&(member, account)]
+    /// Has no connection yet: the hub closes idle ones just when the clock skips, which is when the next request starts.
+    pub(super) fn client(&self, member: Member, account: Account) -> Result<Client> {
+        self.clients[&(member, account)].reconnected()
     }
 
     /// Runs a command whose arguments have no spaces.

@@ -13,6 +13,7 @@ use super::perform::REPORT_DAYS;
 use super::reference::{Content, Label, Model, Reader};
 use super::step::{Member, word};
 use crate::accounts::DUTY_OFFICER;
+use crate::misp::client::Client;
 
 /// The limit of `cresset search`.
 const VALUES_PER_SEARCH: usize = 1_000;
@@ -102,11 +103,12 @@ impl View {
             let markers = model.objects.values().flat_map(|state| state.markers());
             markers.filter(move |(_, content)| *content == wanted).map(|(marker, _)| marker)
         };
-        let get = |target: &str| self.request(hubs, target, None);
-        let post = |target: &str, body: Value| self.request(hubs, target, Some(body));
+        let client = &hubs.client(self.member, self.account)?;
+        let get = |target: &str| self.request(hubs, client, target, None);
+        let post = |target: &str, body: Value| self.request(hubs, client, target, Some(body));
 
         let text = match self.output {
-            Output::Search | Output::Lookup => self.look_up(hubs, markers_of(Content::Value))?,
+            Output::Search | Output::Lookup => self.look_up(hubs, client, markers_of(Content::Value))?,
             Output::BlockList => get("feeds/blocklist/text?type=domain")?,
             Output::Rpz => get("feeds/blocklist/rpz")?,
             Output::Notes => {
@@ -134,20 +136,20 @@ impl View {
                 let manifest: BTreeMap<String, Value> = serde_json::from_str(&get("feed/manifest.json")?)?;
                 manifest.keys().map(|uuid| get(&format!("feed/{uuid}.json"))).collect::<Result<_>>()?
             }
-            Output::Taxii => self.read_taxii(hubs)?,
+            Output::Taxii => self.read_taxii(hubs, client)?,
             Output::Intelmq => get("intelmq/events?limit=10000")?,
         };
         Ok(Marker::find_all(&text))
     }
 
     /// The values that the hub calls known.
-    fn look_up(self, hubs: &Hubs<'_>, markers: impl Iterator<Item = Marker>) -> Result<String> {
+    fn look_up(self, hubs: &Hubs<'_>, client: &Client, markers: impl Iterator<Item = Marker>) -> Result<String> {
         let mut known = String::new();
         for values in Vec::from_iter(markers.map(Marker::domain)).chunks(VALUES_PER_SEARCH) {
             let request = json!({ "values": values });
             let answer = match self.output {
                 Output::Search => hubs.control_post(self.member, "/v1/search", request)?,
-                _ => serde_json::from_str(&self.request(hubs, "search/values", Some(request))?)?,
+                _ => serde_json::from_str(&self.request(hubs, client, "search/values", Some(request))?)?,
             };
 
             for result in items(&answer["values"]) {
@@ -159,20 +161,20 @@ impl View {
         Ok(known)
     }
 
-    fn read_taxii(self, hubs: &Hubs<'_>) -> Result<String> {
+    fn read_taxii(self, hubs: &Hubs<'_>, client: &Client) -> Result<String> {
         #[derive(serde::Deserialize)]
         struct Page {
             next: Option<String>,
         }
 
-        let collections: Value = serde_json::from_str(&self.request(hubs, "taxii2/cti/collections/", None)?)?;
+        let collections: Value = serde_json::from_str(&self.request(hubs, client, "taxii2/cti/collections/", None)?)?;
         let Some(id) = collections["collections"][0]["id"].as_str() else { return Ok(String::new()) };
 
         let first_page = format!("taxii2/cti/collections/{id}/objects/?match[version]=all");
         let mut target = first_page.clone();
         let mut pages = String::new();
         loop {
-            let page = self.request(hubs, &target, None)?;
+            let page = self.request(hubs, client, &target, None)?;
             pages += &page;
             let Some(next) = serde_json::from_str::<Page>(&page)?.next else { return Ok(pages) };
             target = format!("{first_page}&next={next}");
@@ -180,8 +182,7 @@ impl View {
     }
 
     /// What is hidden from the account reads as an empty JSON object.
-    fn request(self, hubs: &Hubs<'_>, target: &str, body: Option<Value>) -> Result<String> {
-        let client = hubs.client(self.member, self.account);
+    fn request(self, hubs: &Hubs<'_>, client: &Client, target: &str, body: Option<Value>) -> Result<String> {
         let request = match body {
             Some(body) => client.request(Method::POST, target).body(body.to_string()),
             None => client.request(Method::GET, target),

@@ -64,7 +64,8 @@ impl Performer<'_> {
     }
 
     fn api_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
-        let request = self.hubs.client(member, Account::System).post(target, body.to_string());
+        let client = self.hubs.client(member, Account::System)?;
+        let request = client.post(target, body.to_string());
         Ok(serde_json::from_slice(&self.hubs.runtime.block_on(request)?)?)
     }
 

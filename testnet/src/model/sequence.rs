@@ -173,6 +173,13 @@ impl Run<'_> {
     }
 
     fn finish(&mut self, steps: &[Step]) -> Result<()> {
+        // So many withdrawals count as a mass withdrawal, and their receipts are overdue until a person confirms it.
+        if steps.contains(&Step::Begin(Disturbance::DaysPass)) {
+            for member in [Member::Lu, Member::Ee] {
+                self.hubs.command(member, "withdrawals confirm --from AT")?;
+            }
+        }
+
         self.settle(ACTION_TIME)?;
         self.compare(Output::value_variants())?;
         self.record(compare::receipts(&self.hubs, &self.model, &self.uuids)?);

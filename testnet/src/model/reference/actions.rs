@@ -171,6 +171,11 @@ impl ObjectState {
 
     /// Makes a version the current one, and decides which hubs must get it.
     fn deliver(&mut self, version: Version, situation: &Situation) {
+        // A report without the label of a comment leaves it out (`docs/guides/console.md`).
+        if version.strictest_at(self.object.partner) < self.current.strictest_at(self.object.partner) {
+            self.release_texts(Content::Comment);
+        }
+
         let is_filtered = version.strictest_at(Member::Lu) > Some(Label::Green);
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
@@ -234,6 +239,7 @@ impl ObjectState {
             version == self.last_file && self.holders.contains(&Member::At) && self.object.channel != Channel::Api,
         )?;
         require(situation.disturbance.is_none() && !self.is_refused())?;
+        require(version.embargo_until.is_none() && version.labels().any(|label| label > Label::Green))?;
         require(!version.only && version.to.insert(self.object.bystander()))?;
         Some(self.publish(version, situation))
     }

@@ -56,8 +56,11 @@ impl ObjectState {
         if !reader.is_for_detection || reader.member != self.object.partner {
             return visibility;
         }
+        let has_expired = self.current.has_expired(situation.now);
         match self.false_positives.get(&marker) {
-            Some(FalsePositive::Reported { label, .. }) if *label <= reader.ceiling => Visibility::MustNot,
+            Some(FalsePositive::Reported { label, .. }) if *label <= reader.ceiling && !has_expired => {
+                Visibility::MustNot
+            }
             Some(_) => visibility.min(Visibility::May),
             None => visibility,
         }
