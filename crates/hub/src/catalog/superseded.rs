@@ -93,8 +93,9 @@ impl DeliveredSuccessor {
     /// Journals it, unless it replaces nothing or has been overtaken.
     pub(crate) fn record(&self, store: &Store) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, .. } = self.object;
-        let replaced = store.catalog.current(&uuid)?.live();
-        if replaced.is_none_or(|replaced| replaced.object.version >= version) {
+        // The earlier version may be hidden already, because its supersession in the log can arrive first.
+        let versions = store.catalog.version_history(&uuid)?;
+        if versions.last().is_none_or(|newest| newest.object.version >= version) {
             return Ok(());
         }
 

@@ -117,7 +117,7 @@ impl PublishedVersion {
 }
 
 pub(crate) fn no_record() -> ServiceError {
-    ServiceError::not_found("the record of its release").hint("`cresset recover` restores lost records")
+    ServiceError::not_found("the record of its release").hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
 }
 
 impl ReleaseRecord {

@@ -77,6 +77,7 @@ impl ObjectState {
             sent: situation.now,
             is_withdrawn: false,
             holders: BTreeSet::new(),
+            is_record_lost: false,
             admission: Admission::Admitted,
             left_out: BTreeSet::new(),
             texts: BTreeMap::new(),
@@ -164,6 +165,7 @@ impl ObjectState {
             version.to = [Member::Lu, Member::Ee].into();
         }
 
+        self.is_record_lost &= version.time == self.current.time;
         self.last_file = version.clone();
         self.deliver(version.clone(), situation);
         Operation::Publish(version)
@@ -278,7 +280,7 @@ impl ObjectState {
             self.release_dependants();
         }
         let fits_editor = matches!(action, Action::RaiseObject | Action::RaiseToRed | Action::RemoveValue);
-        if channel == Channel::Console && fits_editor && self.holders.contains(&Member::At) {
+        if channel == Channel::Console && fits_editor && !self.is_record_lost && self.holders.contains(&Member::At) {
             self.deliver(version.clone(), situation);
             return Some(Operation::Correct(version));
         }

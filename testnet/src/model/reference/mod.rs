@@ -71,8 +71,12 @@ impl Model {
             if disturbance.is_restore() {
                 restore(state, disturbance.member(), self.situation.since);
             }
+            state.is_record_lost |= disturbance == Disturbance::RestoreOriginEarly && state.sent > self.situation.since;
+
             // What went only to named hubs is no history (`docs/guides/history.md`).
-            if disturbance == Disturbance::LateMember && state.current.to.contains(&Member::Ee) {
+            if disturbance == Disturbance::LateMember
+                && (state.current.to.contains(&Member::Ee) || state.is_record_lost)
+            {
                 state.holders.remove(&Member::Pt);
             }
             if state.admission == Admission::Held {

@@ -91,6 +91,8 @@ pub(in crate::model) struct ObjectState {
     pub(in crate::model) is_withdrawn: bool,
     /// The hubs that must serve their part of the current version. Others may, if it is meant for them.
     pub(in crate::model) holders: BTreeSet<Member>,
+    /// Whether the origin may have lost its record of the recipients. The console's editor and history need that.
+    pub(super) is_record_lost: bool,
     pub(super) admission: Admission,
     /// What the correction of a withdrawn version has dropped. Hubs may refuse it (`docs/guides/withdraw.md`).
     pub(super) left_out: BTreeSet<Marker>,
