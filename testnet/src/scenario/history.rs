@@ -110,7 +110,14 @@ fn restore_and_restrict(consortium: &mut Consortium<'_>, backup: &Path, director
     let file = directory.join("stricter.json");
     std::fs::write(&file, event.to_string())?;
     origin.publish(&file, &["--to=FI"])?;
-    consortium.drops_at(PT, &uuid)
+
+    // Like any holder, Portugal gets the withdrawal and an empty version.
+    let value = event["Event"]["Attribute"][0]["value"].as_str().context("the event has no value")?;
+    consortium.network.wait(PT, "the withdrawal", DEADLINE, |hub| {
+        let withdrawals: Value = hub.ask(&["withdrawals", &uuid])?;
+        let is_withdrawn = withdrawals["received"][0]["class"] == "source-protection";
+        Ok((is_withdrawn && hub.search(value)? == 0).then_some(()))
+    })
 }
 
 /// The name, label and publish options of each event that not both new hubs may get.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use cresset_federation::BRIDGE_ROLE;
 use cresset_policy::{MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Unit, UnitKind};
@@ -71,13 +72,26 @@ fn of_release(
     let given_now = classes_by_hub(now);
     let is_withheld = |hub: &HubId, class: &u32| given_now.get(hub).is_none_or(|classes| !classes.contains(class));
     let classes = (0u32..).take(now.classes.len());
-    if !given.keys().any(|hub| classes.clone().any(|class| is_withheld(hub, &class))) {
+
+    // A bridge passes units on to partners, which a higher label may exclude. Once a view is superseded, a restored bridge can no
+    // longer read it to find that out.
+    let is_bridge = |hub: &HubId| now.recipients.iter().any(|it| it.hub == *hub && it.roles.contains(BRIDGE_ROLE));
+    let label = |table: &ReleaseAudit, class: u32| table.classes.get(class as usize).map(|class| class.tlp);
+    let is_raised = |was: u32, class: u32| label(now, class) > label(before, was);
+    let loses =
+        |hub: &HubId, was: u32, class: u32| is_withheld(hub, &class) || (is_raised(was, class) && is_bridge(hub));
+
+    let may_lose = |(hub, had): (&HubId, &BTreeSet<u32>)| {
+        let widest = had.iter().min_by_key(|was| label(before, **was));
+        widest.is_some_and(|was| classes.clone().any(|class| loses(hub, *was, class)))
+    };
+    if !given.iter().any(may_lose) {
         return Ok(BTreeSet::new());
     }
 
     let changed = changed_classes(catalog, old, before, now, units)?.unwrap_or_else(|| possible_changes(before, now));
     let is_too_wide = |(hub, classes): &(HubId, BTreeSet<u32>)| {
-        changed.iter().any(|(was, class)| classes.contains(was) && is_withheld(hub, class))
+        changed.iter().any(|(was, class)| classes.contains(was) && loses(hub, *was, *class))
     };
     Ok(given.into_iter().filter(is_too_wide).map(|(hub, _)| hub).collect())
 }

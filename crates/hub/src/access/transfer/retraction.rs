@@ -42,7 +42,12 @@ impl TransferReader<'_> {
             let ObjectRef { version, log, index, .. } = record.object;
             if Some(version) > last_pruned || WithdrawalCase::get(&self.reader.access.log.store, &log, index)?.is_some()
             {
-                note(version, self.class_of(record)?);
+                // A supersession can arrive before the version that shows how much the receiver loses.
+                let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all());
+                let is_restricted = is_withheld_now
+                    && delivered.newest() == Some(version)
+                    && superseded::is_hidden(&self.reader.access.log.store, record)?;
+                note(version, if is_restricted { STRICTER } else { self.class_of(record)? });
             } else if offer.is_none() && delivered.live.as_ref().is_some_and(|sent| sent.version == version) {
                 // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
                 note(version, if is_hidden { STRICTER } else { HIDDEN });
