@@ -67,8 +67,14 @@ fn recover(hub: &HubServices, openings: &[BackedUpLeaf]) {
     hub.store.logs.put_backed_up(&hub.log.id, openings).unwrap();
     block_in_place(|| {
         rebuild::everything(&hub.lifecycle).unwrap();
-        while !hub.withdrawals.restrict_rebuilt(&hub.ingest.intake).unwrap() {}
+        restrict_rebuilt(hub);
     });
+}
+
+/// Takes turns with the background task, which may have logged a withdrawal that is not signed yet.
+fn restrict_rebuilt(hub: &HubServices) {
+    let _turn = hub.log.state.rebuilding.lock();
+    while !hub.withdrawals.restrict_rebuilt(&hub.ingest.intake).unwrap() {}
 }
 
 fn examine(hub: &HubServices) {
@@ -248,9 +254,13 @@ async fn the_start_repairs_a_store_that_was_recovered_without_rebuilding() {
 
     rebuild_queue::repeat_backfill(&hub.services.log).unwrap();
     let hub = hub.restart().await;
-    block_in_place(|| while !hub.services.withdrawals.restrict_rebuilt(&hub.services.ingest.intake).unwrap() {});
+    block_in_place(|| restrict_rebuilt(&hub.services));
     replicate(&hub.services, &peer);
-    assert!(!is_served(&peer, 1));
+    assert_eq!(peer.withdrawals.class_of(&id(1)).unwrap(), Some(Class::Error));
+
+    // The peer has missed version 200, so the hub may also have sent it the empty version below that.
+    let served = peer.catalog.current(&id(1)).unwrap().live().map(|record| (record.object.version.0, record.units));
+    assert!(matches!(served, None | Some((199, 1))), "{served:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
