@@ -114,8 +114,22 @@ pub(super) fn may_have_mark(token: &str) -> bool {
     !token.is_ascii() || token.contains('\\') || STEM_SEARCH.is_match(token)
 }
 
+/// No sentence or path is this long without a space, dot or hyphen.
+const BASE64_BYTES_MIN: usize = 1024;
+
+/// Whether the whole text is encoded data, such as a partner's roster or a malware sample.
+fn is_base64_data(text: &str) -> bool {
+    let is_base64_digit = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/';
+    text.len() >= BASE64_BYTES_MIN && text.trim_end_matches('=').bytes().all(is_base64_digit)
+}
+
 /// Finds a mark in a text. EU and NATO take precedence, because their marks contain national ones (`TRÈS SECRET UE`).
 pub(super) fn mark_in(text: &str) -> Option<ClassificationAuthority> {
+    // Base64 spells a short mark such as `/vSNfd/` by chance, and nobody could remove it from signed data.
+    if is_base64_data(text) {
+        return None;
+    }
+
     let words = normalise_words(text);
     let marks = SEARCH.find_overlapping_iter(&words).filter_map(|found| {
         let (_, written, authority) = MARKS.get(found.pattern().as_usize())?;
@@ -220,6 +234,16 @@ mod tests {
         check("de-vs:einstufung=\"GEHEIM\"", ClassificationAuthority::Germany);
         check("[NATO RESTRICTED] Report", ClassificationAuthority::Nato);
         check("NATO-SECRET", ClassificationAuthority::Nato);
+    }
+
+    #[test]
+    fn base64_data_is_no_mark_but_text_beside_it_is() {
+        let data = "iBDxFRTm".repeat(BASE64_BYTES_MIN / 8);
+        assert_eq!(mark_in(&format!("{data}/vSNfd/m15==")), None);
+
+        for text in [format!("VSNfD {data}"), format!("{data}/VS-NfD"), "Ablage/VSNfD/Lage".to_owned()] {
+            assert_eq!(mark_in(&text), Some(ClassificationAuthority::Germany));
+        }
     }
 
     #[test]
