@@ -4,13 +4,14 @@
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
 
 use super::handle::ObjectHandle;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 
 impl Reader<'_> {
     /// Whether an object is an answer that counts in this reader's look-ups of values.
-    pub fn is_answer(&self, shown: &AuthorisedView) -> bool {
-        self.may_be_answer(shown.handle())
-            && Message::from_view(shown.view()).is_some_and(|message| message.kind == MessageKind::Answer)
+    pub fn is_answer(&self, authorised: &AuthorisedView) -> bool {
+        self.may_be_answer(authorised.handle())
+            && Message::from_view(authorised.view()).is_some_and(|message| message.kind == MessageKind::Answer)
     }
 
     /// Messages between hubs are for the hub's own organisation.

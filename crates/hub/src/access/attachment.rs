@@ -22,10 +22,13 @@ impl Reader<'_> {
     pub fn manifest(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedManifest>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         let Some(whole) = self.access.verified(handle)? else { return Ok(None) };
-        let key = ContentKey::from_view(&whole).filter(|_| grant.shows_all() && !self.decider.output.is_assistant());
+
+        let may_decrypt = grant.shows_all() && !self.decider.output.is_assistant();
+        let key = if may_decrypt { ContentKey::from_view(&whole) } else { None };
         let is_anonymous = grant.is_anonymous();
-        let shown = self.authorise(handle, grant, whole);
-        let Some(manifest) = shown.and_then(|shown| Manifest::from_view(shown.view())) else { return Ok(None) };
+
+        let Some(authorised) = self.authorise(handle, grant, whole) else { return Ok(None) };
+        let Some(manifest) = Manifest::from_view(authorised.view()) else { return Ok(None) };
         self.record_read_if(manifest.tlp == Tlp::Red, handle)?;
         Ok(Some(AuthorisedManifest { manifest, key, is_anonymous }))
     }

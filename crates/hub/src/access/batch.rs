@@ -1,10 +1,15 @@
 //! Opens many objects with a few reads of the store.
 
+use std::sync::Arc;
+
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
+use super::cache::ObjectProfile;
+use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 
 impl Reader<'_> {
     /// Opens the objects that are small and show no TLP:RED, so that reading ahead needs little memory and no access log entry.
@@ -12,27 +17,45 @@ impl Reader<'_> {
     ///
     /// Opened objects are not cached, because one large result would fill the cache.
     pub fn open_small(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<AuthorisedView>>, StoreError> {
-        let stored =
-            handles.iter().enumerate().filter_map(|(at, handle)| Some(((at, handle), handle.record.as_deref()?)));
-        let (stored, records): (Vec<_>, Vec<_>) = stored.unzip();
-        let opened = self.access.catalog.open_small(&records, |number, summary, is_small| {
-            let (at, handle) = *stored.get(number)?;
+        // Drafts have no record, and are skipped.
+        let mut positions = Vec::new();
+        let mut records = Vec::new();
+        for (position, handle) in handles.iter().enumerate() {
+            if let Some(record) = handle.record.as_deref() {
+                positions.push(position);
+                records.push(record);
+            }
+        }
+
+        // The catalog first passes each summary, and opens only the objects that get a grant.
+        let opened = self.access.catalog.open_small(&records, |record_index, summary, is_small| {
+            let position = *positions.get(record_index)?;
+            let handle = handles.get(position)?;
             // Errors can be ignored here, because the later call to `open` reports them.
             let profile = self.access.new_profile(handle, summary).ok()?;
-            let grant = is_small.then(|| self.decide(handle, profile.clone(), None).ok()?.grant()).flatten();
-            let grant = grant.filter(|grant| grant.strictest_tlp() != Tlp::Red);
-            if grant.is_none() && self.access.cache.get(handle).is_none() {
-                // Cache the profile for the later call to `open`.
+            if is_small && let Some(grant) = self.grant_unless_red(handle, &profile) {
+                return Some((position, handle, grant));
+            }
+
+            // Cache the profile for the later call to `open`.
+            if self.access.cache.get(handle).is_none() {
                 self.access.cache.insert(&profile);
             }
-            Some((at, handle, grant?))
+            None
         })?;
+
         let mut views: Vec<_> = handles.iter().map(|_| None).collect();
-        for ((at, handle, grant), whole) in opened {
-            if let Some(view) = views.get_mut(at) {
-                *view = self.authorise(handle, grant, whole);
+        for ((position, handle, grant), unredacted) in opened {
+            if let Some(view) = views.get_mut(position) {
+                *view = self.authorise(handle, grant, unredacted);
             }
         }
         Ok(views)
+    }
+
+    /// The grant for an object. `None` if it is hidden, shows TLP:RED, or the store fails.
+    fn grant_unless_red(&self, handle: &ObjectHandle, profile: &Arc<ObjectProfile>) -> Option<ReadGrant> {
+        let visibility = self.decide(handle, profile.clone(), None).ok()?;
+        visibility.grant().filter(|grant| grant.strictest_tlp() != Tlp::Red)
     }
 }

@@ -57,26 +57,27 @@ impl TransferBoundary {
         class: &MarkingClass,
         obligations: &BTreeSet<Obligation>,
         client: &Client,
-        situation: &DecisionContext,
+        context: &DecisionContext,
     ) -> bool {
         // The proof names the publishing hub. Anonymous data may go only to our own organisation, and only if marked anonymous.
         let names_origin = obligations.contains(&Obligation::StripAttribution)
             && !(class.strip_attribution && self.stays_within_organisation(client));
         let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
-        is_within_ceiling && !names_origin && (self.is_air_gap() || may_cross_bridge(class, situation))
+        is_within_ceiling && !names_origin && (self.is_air_gap() || may_cross_bridge(class, context))
     }
 }
 
-fn may_cross_bridge(class: &MarkingClass, situation: &DecisionContext) -> bool {
+fn may_cross_bridge(class: &MarkingClass, context: &DecisionContext) -> bool {
     // Our hub and group ids are meaningless in another consortium.
     let names_members =
         class.groups.is_some() || class.releasable_to_hubs.is_some() || !class.not_releasable_to_hubs.is_empty();
     // The agreement does not say in which country the files arrive.
     let names_countries = class.releasable_to.is_some() || !class.not_releasable_to.is_empty();
-    let waits = class.held.is_some() || class.classified || class.not_before.is_some_and(|end| end > situation.now);
-    situation.object.kind == ObjectKind::Intelligence
+    let is_withheld = class.held.is_some() || class.classified || class.not_before.is_some_and(|end| end > context.now);
+
+    context.object.kind == ObjectKind::Intelligence
         && class.identifier_role == IdentifierRole::Attacker
-        && !(names_members || names_countries || waits)
+        && !(names_members || names_countries || is_withheld)
 }
 
 #[cfg(test)]

@@ -105,18 +105,18 @@ impl ObjectProfile {
 
     pub(super) fn memo<T: Memo>(&self, verdict: &ClassVerdicts, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {
         let memos = self.memos.lock();
-        let mut found = memos.iter().filter(|(shown, _)| shown.0 == *verdict && shown.1 == narrowing);
+        let mut found = memos.iter().filter(|(key, _)| key.0 == *verdict && key.1 == narrowing);
         found.find_map(|(_, memo)| (memo.clone() as Arc<dyn Any + Send + Sync>).downcast().ok())
     }
 
-    pub(super) fn add_memo(&self, shown: MemoKey, memo: Arc<dyn Memo>) {
+    pub(super) fn add_memo(&self, key: MemoKey, memo: Arc<dyn Memo>) {
         let mut memos = self.memos.lock();
         if memos.len() >= MEMOS_MAX {
             // Evict memos specific to one constituent before those that many readers share.
-            let oldest = memos.iter().position(|(known, _)| known.1.is_some()).unwrap_or(0);
+            let oldest = memos.iter().position(|(other_key, _)| other_key.1.is_some()).unwrap_or(0);
             memos.remove(oldest);
         }
-        memos.push((shown, memo));
+        memos.push((key, memo));
     }
 
     fn bytes(&self) -> usize {

@@ -53,25 +53,35 @@ impl Reader<'_> {
         cursor: Option<&str>,
     ) -> Result<Option<impl Iterator<Item = FeedItemResult>>, StoreError> {
         let catalog = &self.access.catalog;
-        let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
+        let start = match cursor {
+            Some(text) => catalog.decode_cursor(text)?,
+            None => Some(Cursor::START),
+        };
         let Some(start) = start else { return Ok(None) };
+
+        // The feed is read lazily, so that a caller who stops early pays only for the pages that it needed.
         let mut feed = catalog.feed(start, FEED_PAGE);
-        let mut rows = Vec::<Change>::new().into_iter();
-        let mut advance = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
+        let mut changes = Vec::<Change>::new().into_iter();
+        let mut next_visible = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
             loop {
-                for change in rows.by_ref().filter(|change| self.covers(&change.record)) {
-                    if let Some(listed) = self.visible_addition(&change)? {
-                        return Ok(Some((catalog.encode_cursor(change.cursor)?, listed)));
+                for change in changes.by_ref() {
+                    if self.covers(&change.record)
+                        && let Some(object) = self.visible_addition(&change)?
+                    {
+                        return Ok(Some((catalog.encode_cursor(change.cursor)?, object)));
                     }
                 }
+
+                // This page is used up.
                 if self.is_cancelled() {
                     return Ok(None);
                 }
                 let Some(page) = feed.next() else { return Ok(None) };
-                rows = page?.items.into_iter();
+                changes = page?.items.into_iter();
             }
         };
-        Ok(Some(std::iter::from_fn(move || advance().transpose())))
+
+        Ok(Some(std::iter::from_fn(move || next_visible().transpose())))
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.
@@ -95,9 +105,11 @@ impl Reader<'_> {
         let expires = self.decider.expires.clone();
         let taken = log.now();
         let engine = &self.decider.engine;
+
         // Rules that depend on the clock, or on whether other hubs have witnessed a log entry, can change their result at any time.
         let age = if engine.reads_clock() || engine.reads_anchoring() { 0 } else { CHECKPOINT_AGE_MAX_S };
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
+
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
         let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
         let feed = self.access.catalog.head()?;
@@ -111,10 +123,16 @@ impl Reader<'_> {
         earlier: Option<&ReadCheckpoint>,
     ) -> Result<(ReadCheckpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
         let now = self.checkpoint()?;
-        let expires = earlier.map_or(0, |earlier| earlier.expires.load(Ordering::Relaxed));
-        let is_valid =
-            |earlier: &&ReadCheckpoint| earlier.basis == now.basis && (earlier.taken.0..expires).contains(&now.taken.0);
-        let changed = earlier.filter(is_valid).map_or(Ok(None), |earlier| self.objects_changed(earlier))?;
+        let Some(earlier) = earlier else { return Ok((now, None)) };
+
+        let expires = earlier.expires.load(Ordering::Relaxed);
+        let is_valid = earlier.basis == now.basis && (earlier.taken.0..expires).contains(&now.taken.0);
+        if !is_valid {
+            return Ok((now, None));
+        }
+
+        // The caller keeps its results for the unchanged objects, so their expiry carries over.
+        let changed = self.objects_changed(earlier)?;
         if changed.is_some() {
             now.expires.fetch_min(expires, Ordering::Relaxed);
         }
@@ -125,6 +143,7 @@ impl Reader<'_> {
         let Some(sighted) = self.access.log.store.sightings.sightings_changed_since(since.sightings) else {
             return Ok(None);
         };
+
         let mut changed = BTreeSet::from_iter(sighted);
         for page in self.access.catalog.feed(since.feed, FEED_PAGE).take(CHANGES_SINCE_MAX / FEED_PAGE) {
             let page = page?;
@@ -144,10 +163,13 @@ impl Reader<'_> {
         if change.kind == ChangeKind::Stored
             && change.record.format == STIX_MEDIA_TYPE
             && let Some(record) = catalog.current(&object.uuid)?.live()
-            && let Some(added) = Some(catalog.added_with(&record)?).filter(|added| *added < record.object.version)
+            && let added = catalog.added_with(&record)?
+            && added < record.object.version
         {
-            let current = (object.version == added).then(|| Change { record, ..change.clone() });
-            return current.map_or(Ok(None), |change| self.visible_change(&change));
+            if object.version != added {
+                return Ok(None);
+            }
+            return self.visible_change(&Change { record, ..change.clone() });
         }
         self.visible_change(change)
     }
@@ -161,6 +183,7 @@ impl Reader<'_> {
         if !is_newest || handle.is_withdrawn || change.kind != ChangeKind::Stored {
             return Ok(None);
         }
+
         let grant = self.visibility(&handle)?.grant();
         Ok(grant.map(|grant| VisibleObject { handle, grant }))
     }

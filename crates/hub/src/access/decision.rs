@@ -130,11 +130,13 @@ impl ReadGrant {
         let is_timed: Vec<bool> =
             classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
         let Some(by_unit) = self.classes_by_unit(view, schema) else { return Vec::new() };
-        let Some(stays) = self.filter(view, schema, &by_unit) else { return Vec::new() };
+        let Some(is_field_visible) = self.filter(view, schema, &by_unit) else { return Vec::new() };
+
         let mut timed = Vec::new();
         for (number, (unit, class)) in view.units().iter().zip(&by_unit).enumerate() {
-            let is_shown =
-                || self.narrowing.is_none() || unit.attributes.iter().any(|field| stays(number, &unit, field));
+            let is_shown = || {
+                self.narrowing.is_none() || unit.attributes.iter().any(|field| is_field_visible(number, &unit, field))
+            };
             if unit.kind == UnitKind::Attribute && is_timed.get(*class) == Some(&true) && is_shown() {
                 timed.extend(unit.uuid);
             }
@@ -214,14 +216,17 @@ impl ReadGrant {
     /// Hides the victims outside `assets`. `None` if that hides the whole object.
     pub(super) fn within(mut self, victims: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
         let Some(narrowing) = VictimFilter::new(victims, assets) else { return Some(self) };
-        let left: BTreeSet<usize> = narrowing.shown_classes().collect();
+        let remaining_classes: BTreeSet<usize> = narrowing.shown_classes().collect();
         // Do not reveal even the TLP level of victims outside the assets.
         for (number, (class, shown)) in self.profile.summary.classes.iter().zip(&mut self.verdict).enumerate() {
-            if is_personal(class) && !left.contains(&number) {
+            if is_personal(class) && !remaining_classes.contains(&number) {
                 *shown = None;
             }
         }
-        self.verdict.get(self.profile.summary.container)?.as_ref()?;
+
+        if !shows_class(&self.verdict, self.profile.summary.container) {
+            return None;
+        }
         Some(Self { narrowing: Some(Arc::new(narrowing)), ..self })
     }
 
@@ -231,8 +236,8 @@ impl ReadGrant {
             return Some(view);
         }
         let by_unit = self.classes_by_unit(&view, schema)?;
-        let stays = self.filter(&view, schema, &by_unit)?;
-        Some(view.only(stays))
+        let is_field_visible = self.filter(&view, schema, &by_unit)?;
+        Some(view.only(is_field_visible))
     }
 
     /// Calls `work` with the field filter for an unredacted view. `None` if the grant was made for a different view.
@@ -243,8 +248,8 @@ impl ReadGrant {
         work: impl FnOnce(FieldVisibilityFilter<'_>) -> T,
     ) -> Option<T> {
         let by_unit = self.classes_by_unit(view, schema)?;
-        let stays = self.filter(view, schema, &by_unit)?;
-        Some(work(&stays))
+        let is_field_visible = self.filter(view, schema, &by_unit)?;
+        Some(work(&is_field_visible))
     }
 
     fn filter<'a>(
@@ -259,7 +264,7 @@ impl ReadGrant {
         };
         Some(move |number: usize, unit: &Unit, field: &Attribute| {
             let obligations = by_unit.get(number).and_then(|class| self.verdict.get(*class)?.as_ref());
-            obligations.is_some_and(|all| !all.iter().any(|duty| duty.drops_in(schema, unit, field)))
+            obligations.is_some_and(|all| !all.iter().any(|obligation| obligation.drops_in(schema, unit, field)))
                 && is_inside.as_ref().is_none_or(|is_inside| is_inside(number, unit, field))
         })
     }
@@ -270,41 +275,60 @@ impl ReadGrant {
 
     /// The index of each unit's marking class. `None` if a unit has a class that policy was not asked about.
     pub(super) fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
-        let found = UnitClassification::of_part(view.units(), schema, &self.profile.summary)?;
-        let asked: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
-        let Some(numbers) = found.classes.iter().map(|class| asked.get(class).copied()).collect::<Option<Vec<_>>>()
+        let classification = UnitClassification::of_part(view.units(), schema, &self.profile.summary)?;
+        let decided_classes: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
+        let Some(numbers) =
+            classification.classes.iter().map(|class| decided_classes.get(class).copied()).collect::<Option<Vec<_>>>()
         else {
             tracing::error!(object = %view.share().uuid.hyphenated(), "an object does not match its summary and is not served");
             return None;
         };
-        found.by_unit.iter().map(|class| numbers.get(*class).copied()).collect()
+        classification.by_unit.iter().map(|class| numbers.get(*class).copied()).collect()
     }
 }
 
 impl AccessDecider<'_> {
     /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
     pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
-        let mut situation = self.situation(&handle.origin, handle.stored)?;
-        if let Some(country) = profile.imported_from {
-            // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
-            situation.object.origin = Some(OriginHub { hub: handle.origin, country });
+        let context = self.object_context(handle, &profile)?;
+        let mut boundary = self.boundary;
+        if handle.origin == self.log.me {
+            boundary = boundary.map(TransferBoundary::for_own_objects);
         }
-        situation.object.kind = profile.kind;
-        situation.object.anchoring = self.anchoring(handle);
-        let boundary = self.boundary.map(|it| if handle.origin == self.log.me { it.for_own_objects() } else { it });
-        let decide = |class| {
-            let obligations = self.decide_with_pap(class, profile.default_pap, &situation)?;
-            let passes = boundary.is_none_or(|it| it.passes(class, &obligations, &self.client, &situation));
-            passes.then_some(obligations)
-        };
-        let verdict: ClassVerdicts = profile.summary.classes.iter().map(decide).collect();
-        verdict.get(profile.summary.container)?.as_ref()?;
-        let mut grant = ReadGrant { profile, verdict, narrowing: None };
+
+        let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
+        for class in &profile.summary.classes {
+            let mut permit = self.decide_with_pap(class, profile.default_pap, &context);
+            // A transfer has fixed limits, which no policy can widen.
+            if let Some(boundary) = boundary {
+                permit = permit.filter(|obligations| boundary.passes(class, obligations, &self.client, &context));
+            }
+            verdict.push(permit);
+        }
+        if !shows_class(&verdict, profile.summary.container) {
+            return None;
+        }
+
         // The top-level unit names the origin, so if any unit must be anonymous, the whole object is served anonymously.
+        let mut grant = ReadGrant { profile, verdict, narrowing: None };
         if grant.is_anonymous() {
-            grant.verdict.iter_mut().flatten().for_each(|all| all.extend([Obligation::StripAttribution]));
+            for obligations in grant.verdict.iter_mut().flatten() {
+                obligations.insert(Obligation::StripAttribution);
+            }
         }
         Some(grant)
+    }
+
+    /// What policy needs to know about an object besides its markings. `None` if the roster lacks its origin or this hub.
+    fn object_context(&self, handle: &ObjectHandle, profile: &ObjectProfile) -> Option<DecisionContext> {
+        let mut context = self.situation(&handle.origin, handle.stored)?;
+        if let Some(country) = profile.imported_from {
+            // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
+            context.object.origin = Some(OriginHub { hub: handle.origin, country });
+        }
+        context.object.kind = profile.kind;
+        context.object.anchoring = self.anchoring(handle);
+        Some(context)
     }
 
     /// The redaction obligations under which another hub's sighting is shown; `None` if it is hidden.
@@ -321,7 +345,8 @@ impl AccessDecider<'_> {
         if class.pap == Pap::Amber {
             class.pap = Pap::Green;
         }
-        let obligations = self.situation(hub, stored).and_then(|it| self.decide(&class, self.output.surface(), &it));
+        let obligations =
+            self.situation(hub, stored).and_then(|context| self.decide(&class, self.output.surface(), &context));
         obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
     }
 
@@ -349,50 +374,70 @@ impl AccessDecider<'_> {
         })
     }
 
+    /// Decides on a marking class, with the operator's default in place of an assumed PAP:AMBER.
     fn decide_with_pap(
         &self,
         class: &MarkingClass,
         default_pap: Option<Pap>,
-        situation: &DecisionContext,
+        context: &DecisionContext,
     ) -> Option<BTreeSet<Obligation>> {
         let with_pap = |pap: Pap| MarkingClass { pap, ..class.clone() };
-        let defaulted = default_pap.filter(|_| class.pap == Pap::Amber).map(with_pap);
+        let defaulted = if class.pap == Pap::Amber { default_pap.map(with_pap) } else { None };
         let class = defaulted.as_ref().unwrap_or(class);
         if !self.ignores_pap {
-            return self.decide(class, self.output.surface(), situation);
+            return self.decide(class, self.output.surface(), context);
         }
-        let mut obligations = self.decide(class, ExportSurface::Misp, situation)?;
-        obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.output.surface(), situation)?);
+
+        // The principal must be allowed to read the class as it is, and to get it on this surface but for its PAP.
+        let mut obligations = self.decide(class, ExportSurface::Misp, context)?;
+        obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.output.surface(), context)?);
         Some(obligations)
     }
 
+    /// Asks policy whether units of one marking class may be shown on `surface`.
+    ///
+    /// Returns the redactions to apply to them, or `None` if they are hidden.
     fn decide(
         &self,
         class: &MarkingClass,
         surface: ExportSurface,
-        situation: &DecisionContext,
+        context: &DecisionContext,
     ) -> Option<BTreeSet<Obligation>> {
-        for turn in [class.not_before, class.destroy_by].into_iter().flatten().filter(|time| *time > situation.now) {
-            self.expires.fetch_min(turn.0, Ordering::Relaxed);
+        // The answer can change when an embargo ends or the retention runs out, so cached results must expire by then.
+        for deadline in [class.not_before, class.destroy_by] {
+            if let Some(deadline) = deadline
+                && deadline > context.now
+            {
+                self.expires.fetch_min(deadline.0, Ordering::Relaxed);
+            }
         }
-        if (class.tlp == Tlp::Red && !self.includes_red) || !self.output.admits(class, situation.now) {
+
+        // These two limits hold whatever policy says.
+        let is_unrequested_red = class.tlp == Tlp::Red && !self.includes_red;
+        if is_unrequested_red || !self.output.admits(class, context.now) {
             return None;
         }
-        let class = class.clone();
-        let client = self.client.clone();
-        let situation = situation.clone();
-        let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));
-        let assistant = || DecisionInput::export_to_assistant(class.clone(), client.clone(), situation.clone());
-        let assistant = self.output.is_assistant().then(assistant);
-        let input = match (self.client.kind, surface) {
-            // A person only reads; a system acts on what it fetches and passes it on.
-            (ClientKind::Person, ExportSurface::Misp) => DecisionInput::serve(class, client, situation),
-            (_, surface) => DecisionInput::export(class, client, surface, situation),
+
+        // A person only reads; a system acts on what it fetches and passes it on.
+        let client = &self.client;
+        let input = match (client.kind, surface) {
+            (ClientKind::Person, ExportSurface::Misp) => {
+                DecisionInput::serve(class.clone(), client.clone(), context.clone())
+            }
+            _ => DecisionInput::export(class.clone(), client.clone(), surface, context.clone()),
         };
         let mut obligations = self.ask(&input)?;
-        for further in training.iter().chain(&assistant) {
-            obligations.extend(self.ask(further)?);
+
+        // Training and AI assistants each need a further permit, whose redactions apply too.
+        if self.is_training {
+            let training = DecisionInput::train(class.clone(), client.clone(), context.clone());
+            obligations.extend(self.ask(&training)?);
         }
+        if self.output.is_assistant() {
+            let assistant = DecisionInput::export_to_assistant(class.clone(), client.clone(), context.clone());
+            obligations.extend(self.ask(&assistant)?);
+        }
+
         Some(obligations)
     }
 
@@ -402,6 +447,11 @@ impl AccessDecider<'_> {
         let is_served = decision.is_permit() && !decision.obligations.contains(&Obligation::SecondPerson);
         is_served.then(|| decision.obligations.clone())
     }
+}
+
+/// Whether units of a marking class are shown, with or without redactions.
+fn shows_class(verdict: &ClassVerdicts, class: usize) -> bool {
+    verdict.get(class).is_some_and(Option::is_some)
 }
 
 /// Whether the redaction obligations preserve observation times, without which a sighting is useless.

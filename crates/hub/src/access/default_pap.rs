@@ -18,15 +18,17 @@ pub struct DefaultPap(BTreeMap<String, Pap>);
 impl TryFrom<BTreeMap<String, String>> for DefaultPap {
     type Error = String;
 
-    fn try_from(written: BTreeMap<String, String>) -> Result<Self, String> {
-        let entry = |(source, label): (String, String)| {
-            let is_it = |pap: &Pap| {
-                [label.clone(), format!("PAP:{label}")].iter().any(|text| text.eq_ignore_ascii_case(pap.label()))
+    fn try_from(labels: BTreeMap<String, String>) -> Result<Self, String> {
+        let mut defaults = BTreeMap::new();
+        for (source, label) in labels {
+            let spellings = [label.clone(), format!("PAP:{label}")];
+            let is_named = |pap: &Pap| spellings.iter().any(|text| text.eq_ignore_ascii_case(pap.label()));
+            let Some(pap) = Pap::ALL.into_iter().find(is_named) else {
+                return Err(format!("invalid PAP `{label}` for `{source}`: expected clear, green, amber or red"));
             };
-            let invalid = || format!("invalid PAP `{label}` for `{source}`: expected clear, green, amber or red");
-            Ok((source.trim().to_lowercase(), Pap::ALL.into_iter().find(is_it).ok_or_else(invalid)?))
-        };
-        written.into_iter().map(entry).collect::<Result<_, _>>().map(Self)
+            defaults.insert(source.trim().to_lowercase(), pap);
+        }
+        Ok(Self(defaults))
     }
 }
 

@@ -9,7 +9,8 @@ use cresset_provenance::objects::ObjectStatus;
 
 use super::decision::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 use crate::catalog::ownership::accepted_versions;
 use crate::catalog::superseded;
 
@@ -36,7 +37,11 @@ pub struct UnitHistory {
 impl UnitHistory {
     fn add(&mut self, object: &ObjectUuid, unit: &Unit) {
         self.units.extend(unit.uuid);
-        let Some(field) = unit.attributes.first().filter(|_| unit.kind == UnitKind::Tag) else { return };
+        if unit.kind != UnitKind::Tag {
+            return;
+        }
+
+        let Some(field) = unit.attributes.first() else { return };
         let mut owner = *object;
         for step in &field.path {
             match step {
@@ -69,7 +74,8 @@ impl Reader<'_> {
 
     /// Opens the visible part of a superseded version. Use it only for comparison with the current one, as the read is not logged.
     pub fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        self.superseded_grant(handle)?.map_or(Ok(None), |grant| self.open_granted(handle, grant))
+        let Some(grant) = self.superseded_grant(handle)? else { return Ok(None) };
+        self.open_granted(handle, grant)
     }
 
     /// Like [`Self::open_superseded`], but may leave out the elements of a large version. Its own fields, title and tags are there.
@@ -94,6 +100,7 @@ impl Reader<'_> {
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
             return Ok(is_dropped.then_some(Unavailability::Permanently));
         };
+
         if self.is_superseded(&newest)? {
             return Ok(Some(Unavailability::Temporarily));
         }

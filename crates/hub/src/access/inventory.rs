@@ -102,11 +102,13 @@ impl AccessService {
     /// The current version of an object; `None` if the object is absent or withdrawn.
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
+
         // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.
         let strictest = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX);
         let now = self.log.now();
-        let is_free = strictest.is_ok_and(|marking| marking.not_before <= Some(now));
-        let classes = if is_free { None } else { self.catalog.summary(&record)?.map(|summary| summary.classes) };
+        let has_no_embargo = strictest.is_ok_and(|marking| marking.not_before <= Some(now));
+        let classes = if has_no_embargo { None } else { self.catalog.summary(&record)?.map(|summary| summary.classes) };
+
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();
         Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
@@ -119,6 +121,7 @@ impl AccessService {
         if !has_grant || handle.origin == me || handle.is_draft() {
             return Ok(None);
         }
+
         let opening = self.catalog.store.logs.opening(&handle.object.log, handle.object.index)?;
         Ok(opening.and_then(|opening| history::first_released(&opening.share)).map(|time| time.min(handle.stored)))
     }

@@ -26,6 +26,7 @@ impl ReadLane {
         if self == Self::Lookup {
             return work();
         }
+
         let runtime = Handle::try_current().ok();
         let mut pending = Some(work);
         let lowered = || {
@@ -33,11 +34,13 @@ impl ReadLane {
             lower_priority();
             pending.take().map(|work| work())
         };
+
         // Use a new thread, because a lowered priority cannot be raised again.
         let result = scope(|scope| {
             let thread = Builder::new().name("bulk-read".to_owned()).spawn_scoped(scope, lowered).ok()?;
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
+
         // If no thread could be created, the caller does the work.
         result.or_else(|| pending.map(|work| work())).expect("the work has either run or is still pending")
     }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 use crate::catalog::TransferOrigin;
 use crate::catalog::lineage::{self, LineageSource};
 use crate::inputs::DerivationInput;
@@ -48,12 +49,12 @@ impl Reader<'_> {
         uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
     }
 
-    /// Adds to `kept` what a text about `input` inherits from the versions that were stored since the last call.
+    /// Adds to `inherited` what a text about `input` inherits from the versions that were stored since the last call.
     pub fn inherit_markings(
         &self,
         input: &DerivationInput,
-        seen: Tlp,
-        kept: &mut InheritedMarkings,
+        author_tlp: Tlp,
+        inherited: &mut InheritedMarkings,
     ) -> Result<(), StoreError> {
         let catalog = &self.access.catalog;
         let Some(version) = input.version else { return Ok(()) };
@@ -62,26 +63,26 @@ impl Reader<'_> {
 
         // A version that waits for review may have any number, and must not make later calls skip those below it.
         let newest = current.object.version.0;
-        let compared = kept.compared.max(version.0);
+        let compared = inherited.compared.max(version.0);
         let mut copies = catalog.store.catalog.object_records(&input.uuid)?;
         copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > compared);
 
         for later in BTreeSet::from_iter(copies.iter().map(|copy| copy.object.version)) {
             let raised = RaisedParts::since(catalog, &source, &(later..=later), self.access.log.now())?.confirmed();
-            kept.classes.extend(raised.inherited_by(seen).map(codec::encode));
+            inherited.classes.extend(raised.inherited_by(author_tlp).map(codec::encode));
         }
-        kept.compared = compared.max(newest);
+        inherited.compared = compared.max(newest);
         Ok(())
     }
 
-    /// Whether an unpublished text about `input` may go to those who get `shown` of its current version. The author saw the parts
-    /// up to the label `seen`, and the text inherits every restriction that a later version has put on one of them.
+    /// Whether an unpublished text about `input` may go to those who get `view` of its current version. The author saw the parts
+    /// up to the label `author_tlp`, and the text inherits every restriction that a later version has put on one of them.
     pub fn may_show_text_about(
         &self,
         input: &DerivationInput,
-        seen: Tlp,
-        kept: Option<&InheritedMarkings>,
-        shown: &VerifiedView,
+        author_tlp: Tlp,
+        stored_markings: Option<&InheritedMarkings>,
+        view: &VerifiedView,
     ) -> Result<bool, StoreError> {
         let catalog = &self.access.catalog;
         let Some(current) = catalog.current(&input.uuid)?.live() else { return Ok(false) };
@@ -93,18 +94,27 @@ impl Reader<'_> {
             return Ok(false);
         }
 
+        // Collect the restrictions from the versions that are stored now, and those recorded from versions that may
+        // be gone.
         let now = self.access.log.now();
         let raised = RaisedParts::since(catalog, &source, &ALL_VERSIONS, now)?;
-        let mut inherited = Vec::from_iter(raised.inherited_by(seen).cloned());
-        for encoded in kept.into_iter().flat_map(|kept| &kept.classes) {
-            let Ok(class) = minicbor::decode::<MarkingClass>(encoded) else { return Ok(false) };
-            inherited.push(class);
-        }
-        if raised.has_gaps {
-            inherited.extend(catalog.summary(&current)?.into_iter().flat_map(|summary| summary.classes));
+        let mut inherited = Vec::from_iter(raised.inherited_by(author_tlp).cloned());
+        if let Some(stored_markings) = stored_markings {
+            for encoded in &stored_markings.classes {
+                let Ok(class) = minicbor::decode::<MarkingClass>(encoded) else { return Ok(false) };
+                inherited.push(class);
+            }
         }
 
-        let visible = Vec::from_iter(BTreeSet::from_iter(shown.units().markings()).into_iter().map(MarkingClass::from));
+        // If some versions cannot be compared, assume that the text may quote any part.
+        if raised.has_gaps
+            && let Some(summary) = catalog.summary(&current)?
+        {
+            inherited.extend(summary.classes);
+        }
+
+        // For each restriction, the readers must already see some unit whose marking allows quoting such a part.
+        let visible = Vec::from_iter(BTreeSet::from_iter(view.units().markings()).into_iter().map(MarkingClass::from));
         Ok(inherited.iter().all(|part| visible.iter().any(|class| may_quote(class, part, now))))
     }
 
@@ -114,17 +124,21 @@ impl Reader<'_> {
     }
 
     /// Where an object comes from if it came by transfer, unless its origin must not be named.
-    pub fn transferred(&self, shown: &AuthorisedView) -> Result<Option<TransferOrigin>, StoreError> {
-        if shown.grant().is_anonymous() {
+    pub fn transferred(&self, authorised: &AuthorisedView) -> Result<Option<TransferOrigin>, StoreError> {
+        if authorised.grant().is_anonymous() {
             return Ok(None);
         }
         let snapshot = self.access.log.membership.snapshot();
-        self.access.catalog.transferred(&snapshot.roster, &shown.handle().origin, shown.view().share())
+        self.access.catalog.transferred(&snapshot.roster, &authorised.handle().origin, authorised.view().share())
     }
 
     /// A short origin label for an import, such as `FI in north`. Verifies the origin, so call it only for displayed rows.
     pub fn imported_from(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
-        let Some(record) = handle.record.as_deref().filter(|_| !grant.is_anonymous()) else { return Ok(None) };
+        if grant.is_anonymous() {
+            return Ok(None);
+        }
+
+        let Some(record) = handle.record.as_deref() else { return Ok(None) };
         self.access.catalog.imported_from(&self.access.log.membership.snapshot(), record)
     }
 

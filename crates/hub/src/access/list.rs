@@ -7,7 +7,8 @@ use cresset_provenance::StoreError;
 
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 use crate::catalog::{CandidateOrder, Query, SearchTerm, TermMatcher, ValueMatches};
 
 /// An object that a principal sees.
@@ -40,17 +41,22 @@ impl<'a> Reader<'a> {
     ) -> impl Iterator<Item = Result<VisibleObject, StoreError>> + use<'r, 'a> {
         let matcher = TermMatcher::new(&query.terms);
         let any_of = query.terms.concat();
-        let list = move |handle: Result<ObjectHandle, StoreError>| {
+        let check_candidate = move |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(None) };
+
             // The index also matches hidden units and older versions, so confirm the match.
-            let has_all =
-                |shown: AuthorisedView| self.values_of(&shown, &matcher, query.terms.len()).len() == query.terms.len();
-            let is_match = query.terms.is_empty()
-                || self.open_granted_matching(&handle, grant.clone(), &any_of)?.is_some_and(has_all);
-            Ok(is_match.then_some(VisibleObject { handle, grant }))
+            let count = query.terms.len();
+            if count > 0 {
+                let Some(view) = self.open_granted_matching(&handle, grant.clone(), &any_of)? else { return Ok(None) };
+                if self.values_of(&view, &matcher, count).len() != count {
+                    return Ok(None);
+                }
+            }
+            Ok(Some(VisibleObject { handle, grant }))
         };
-        self.scan(query).map(list).filter_map(Result::transpose)
+
+        self.scan(query).map(check_candidate).filter_map(Result::transpose)
     }
 
     /// The current version of each object that may match a query, in UUID order, for gateways that match on their own rendering.
@@ -85,47 +91,53 @@ impl<'a> Reader<'a> {
         values: &[Vec<SearchTerm>],
         limit: usize,
     ) -> Result<Vec<ValueMatches<VisibleObject>>, StoreError> {
-        self.find_with(values, limit, |shown, matcher| {
-            let listed =
-                |number| (number, VisibleObject { handle: shown.handle().clone(), grant: shown.grant().clone() });
-            Ok(self.values_of(&shown, matcher, values.len()).into_iter().map(listed).collect())
+        self.find_with(values, limit, |authorised, matcher| {
+            let listed = |number| {
+                (number, VisibleObject { handle: authorised.handle().clone(), grant: authorised.grant().clone() })
+            };
+            Ok(self.values_of(&authorised, matcher, values.len()).into_iter().map(listed).collect())
         })
     }
 
-    /// [`Self::find`] for gateways that match on their own rendering: `look` returns a result for each value that an object has. A match
+    /// [`Self::find`] for gateways that match on their own rendering: `match_view` returns a result for each value that an object has. A match
     /// says something about the content, so it is logged as a read if the object shows TLP:RED. The view may be [partial](Self::open_matching).
     pub fn find_with<T>(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
-        mut look: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
+        mut match_view: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
         self.access.catalog.find(values, limit, CandidateOrder::Uuid, |records, matcher| {
             let covered = records.into_iter().filter(|record| self.covers(record));
             let handles = Vec::from_iter(covered.map(ObjectHandle::from));
+
             let mut results = Vec::new();
-            for (handle, shown) in handles.iter().zip(self.open_small(&handles)?) {
-                let open = || {
-                    self.visibility(handle)?
-                        .grant()
-                        .map_or(Ok(None), |it| self.open_granted_matching(handle, it, &any_of))
-                };
-                let Some(shown) = (if shown.is_some() { shown } else { open()? }) else { continue };
-                let is_red = shown.grant().strictest_tlp() == Tlp::Red;
-                let matches = look(shown, matcher)?;
+            for (handle, mut opened) in handles.iter().zip(self.open_small(&handles)?) {
+                // The batch skips objects that are large or show TLP:RED. Open those one by one.
+                if opened.is_none()
+                    && let Some(grant) = self.visibility(handle)?.grant()
+                {
+                    opened = self.open_granted_matching(handle, grant, &any_of)?;
+                }
+                let Some(authorised) = opened else { continue };
+
+                let is_red = authorised.grant().strictest_tlp() == Tlp::Red;
+                let matches = match_view(authorised, matcher)?;
                 self.record_read_if(is_red && !matches.is_empty(), handle)?;
                 results.extend(matches);
             }
-            Ok((!self.is_cancelled()).then_some(results))
+
+            // `None` ends the search.
+            if self.is_cancelled() { Ok(None) } else { Ok(Some(results)) }
         })
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.
-    pub fn values_of(&self, shown: &AuthorisedView, matcher: &TermMatcher<'_>, count: usize) -> BTreeSet<usize> {
-        let schema = self.access.schema_of(shown.view());
+    pub fn values_of(&self, authorised: &AuthorisedView, matcher: &TermMatcher<'_>, count: usize) -> BTreeSet<usize> {
+        let schema = self.access.schema_of(authorised.view());
         let mut numbers = BTreeSet::new();
-        for unit in shown.view().units().iter() {
+        for unit in authorised.view().units().iter() {
             numbers.extend(matcher.values_in(schema, &unit));
             if numbers.len() == count {
                 break;

@@ -5,6 +5,8 @@
 //!
 //! Decisions use the catalog's summaries, so an object is opened only to return it or to confirm a match, and never if it is
 //! hidden. The exception is a principal with assets, which must be compared with the victim values in the object.
+//!
+//! Start with [`Reader::open`] in `open.rs`, which lists the steps of a read and what it refuses.
 
 mod account_id;
 mod answers;
@@ -18,6 +20,7 @@ mod contacts;
 mod correlation;
 mod decision;
 mod default_pap;
+mod drafts;
 mod extracts;
 mod handle;
 mod history;
@@ -25,7 +28,9 @@ mod inventory;
 mod lanes;
 mod lineage;
 mod list;
+mod memos;
 mod narrowing;
+mod open;
 mod output;
 mod principal;
 mod reach;
@@ -37,6 +42,7 @@ mod status;
 mod timeline;
 mod times;
 mod transfer;
+mod visibility;
 
 pub use account_id::AccountId;
 pub use attachment::AuthorisedManifest;
@@ -59,9 +65,10 @@ pub use inventory::{ChangePage, LiveVersion};
 pub use lanes::{READERS_MAX, ReadLane};
 pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
+pub use open::AuthorisedView;
 pub use output::{CarriedMarkings, OutputTarget};
 pub use principal::Principal;
-pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, ScanStep};
+pub use reader::{ALL_OBJECTS, Reader, ScanStep};
 pub use service::{AccessService, AnchoringSummary};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};
 pub use status::VersionStatus;

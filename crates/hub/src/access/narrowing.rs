@@ -54,6 +54,7 @@ impl VictimFilter {
         if exposures.iter().all(|exposure| *exposure == UnitVisibility::Whole) {
             return None;
         }
+
         let mut selected = Vec::new();
         for ((number, _), exposure) in index.victims.units().zip(&exposures) {
             selected.extend(number.to_be_bytes());

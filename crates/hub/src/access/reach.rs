@@ -39,11 +39,13 @@ impl AccessService {
             let hubs = release_table(&self.catalog, record)?.as_ref().map(given_all_that_is_open);
             return Ok(Some(Recipients::Hubs(hubs.unwrap_or_default())));
         }
+
         let log = record.object.log;
         let entry = match local.store.logs.entry(&log, record.object.index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
             entry => entry?,
         };
+
         let header =
             entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());
         let Some(header) = header else { return Ok(Some(Recipients::Named)) };
@@ -60,15 +62,18 @@ impl Reader<'_> {
     /// A hub does not count as a recipient if policy withheld or modified a unit whose marking allows all hubs.
     pub fn went_to_all(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<bool>, StoreError> {
         let local = &self.access.log;
-        let Some(record) = handle.record.as_deref().filter(|_| grant.profile.kind == ObjectKind::Intelligence) else {
+        if grant.profile.kind != ObjectKind::Intelligence {
             return Ok(Some(false));
-        };
+        }
+
+        let Some(record) = handle.record.as_deref() else { return Ok(Some(false)) };
         let hubs = match self.access.recipients(record)? {
             None => return Ok(None),
             Some(Recipients::Named) => return Ok(Some(false)),
             Some(Recipients::Unrecorded) => return Ok(Some(true)),
             Some(Recipients::Hubs(hubs)) => hubs,
         };
+
         let snapshot = local.membership.snapshot();
         let mut others = snapshot.roster.active_hubs().map(|hub| hub.id).filter(|hub| snapshot.may_receive(hub));
         Ok(Some(others.all(|hub| hub == handle.origin || hub == local.me || hubs.contains(&hub))))

@@ -4,7 +4,8 @@ use cresset_interop::background::is_catalogue;
 
 use super::cache::Memo;
 use super::decision::ReadGrant;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 
 /// Cached for catalogues only, which are few, large and candidates for most topics.
 struct CatalogueMark;
@@ -17,12 +18,15 @@ impl Memo for CatalogueMark {
 
 impl Reader<'_> {
     /// Whether an opened object is a catalogue, which never counts as a report. A partial view does not tell.
-    pub fn is_catalogue(&self, shown: &AuthorisedView) -> bool {
-        if !shown.is_partial() && !self.is_known_catalogue(shown.grant()) && is_catalogue(shown.view().units()) {
-            self.memoise(shown.grant(), || CatalogueMark);
+    pub fn is_catalogue(&self, authorised: &AuthorisedView) -> bool {
+        if !authorised.is_partial()
+            && !self.is_known_catalogue(authorised.grant())
+            && is_catalogue(authorised.view().units())
+        {
+            self.memoise(authorised.grant(), || CatalogueMark);
             return true;
         }
-        self.is_known_catalogue(shown.grant())
+        self.is_known_catalogue(authorised.grant())
     }
 
     /// Whether [`Self::is_catalogue`] has recognised this version before, so that it need not be opened again.

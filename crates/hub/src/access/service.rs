@@ -177,25 +177,37 @@ impl AccessService {
 
     /// The profile of any version. Bypasses the cache, which holds one version per object.
     pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
-        let summary = handle.record.as_ref().map_or(Ok(None), |record| self.catalog.summary(record))?;
-        summary.map(|summary| self.new_profile(handle, summary)).transpose()
+        let Some(record) = &handle.record else { return Ok(None) };
+        let Some(summary) = self.catalog.summary(record)? else { return Ok(None) };
+        Ok(Some(self.new_profile(handle, summary)?))
     }
 
     pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<ObjectProfile>> {
         let summary = CatalogSummary::of(whole.units(), self.schema_of(whole))?;
         // Detector settings can change the marking of an unchanged document.
-        let cached = self.cache.get(handle).filter(|cached| cached.summary == summary);
-        cached.or_else(|| self.new_profile(handle, summary).ok().inspect(|profile| self.cache.insert(profile)))
+        if let Some(cached) = self.cache.get(handle)
+            && cached.summary == summary
+        {
+            return Some(cached);
+        }
+
+        let profile = self.new_profile(handle, summary).ok()?;
+        self.cache.insert(&profile);
+        Some(profile)
     }
 
+    /// Combines a summary with the operator's settings for the object's source.
     pub(super) fn new_profile(
         &self,
         handle: &ObjectHandle,
         summary: CatalogSummary,
     ) -> Result<Arc<ObjectProfile>, StoreError> {
         let snapshot = self.log.membership.snapshot();
-        let imported_from =
-            handle.record.as_deref().map_or(Ok(None), |record| self.catalog.origin_country(&snapshot, record))?;
+        let imported_from = match handle.record.as_deref() {
+            Some(record) => self.catalog.origin_country(&snapshot, record)?,
+            None => None,
+        };
+
         let country = || {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
             country.map(|country| country.to_string()).unwrap_or_default()

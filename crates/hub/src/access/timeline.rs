@@ -11,11 +11,42 @@ use cresset_provenance::objects::ObjectRecord;
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
-use super::reader::{AuthorisedView, Reader, ScanStep};
+use super::open::AuthorisedView;
+use super::reader::{Reader, ScanStep};
 use crate::catalog::{BEGINNING_UNITS, SearchTerm, TermMatcher, TimePosition, TimelineQuery, is_in_beginning};
 
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 128;
+
+/// A timeline query, with what is derived from it once for all objects.
+struct TimelineSearch<'q> {
+    timeline: &'q TimelineQuery,
+    matcher: TermMatcher<'q>,
+    /// The terms of all groups.
+    any_of: Vec<SearchTerm>,
+    /// The number of groups of alternative terms. An object must match each group.
+    group_count: usize,
+    seeks_value: bool,
+    seeks_topic: bool,
+    /// Whether a match in the first units of a large object saves opening the rest.
+    tries_beginning: bool,
+}
+
+impl<'q> TimelineSearch<'q> {
+    fn new(timeline: &'q TimelineQuery) -> Self {
+        let groups = &timeline.query.terms;
+        let any_of = groups.concat();
+        Self {
+            timeline,
+            matcher: TermMatcher::new(groups),
+            group_count: groups.len(),
+            seeks_value: any_of.iter().any(|term| matches!(term, SearchTerm::Value(_))),
+            seeks_topic: any_of.iter().any(|term| matches!(term, SearchTerm::Topic(_))),
+            tries_beginning: timeline.accepts_beginning && !any_of.iter().all(SearchTerm::locates_units),
+            any_of,
+        }
+    }
+}
 
 impl ObjectHandle {
     /// Its place in a [`TimelineQuery`].
@@ -42,84 +73,45 @@ impl Reader<'_> {
         expected: usize,
         mut visit: impl FnMut(VisibleObject, Option<AuthorisedView>) -> ScanStep,
     ) -> Result<(), StoreError> {
-        let TimelineQuery { query, formats, tlps, .. } = timeline;
-        let matcher = TermMatcher::new(&query.terms);
-        let any_of = query.terms.concat();
-        let count = query.terms.len();
-        let has_format = |record: &ObjectRecord| formats.is_empty() || formats.contains(&record.format);
-        let is_wanted = |grant: &ReadGrant| {
-            (tlps.is_empty() || tlps.contains(&grant.strictest_tlp()))
-                && (query.origins.is_empty() || !grant.is_anonymous())
-        };
-        let seeks_value = any_of.iter().any(|term| matches!(term, SearchTerm::Value(_)));
-        let is_listed = |handle: &ObjectHandle| !handle.is_reference() || (seeks_value && self.may_be_answer(handle));
-        let seeks_topic = any_of.iter().any(|term| matches!(term, SearchTerm::Topic(_)));
-        let tries_beginning = timeline.accepts_beginning && !any_of.iter().all(SearchTerm::locates_units);
-        let begins_with_terms = |shown: &AuthorisedView| self.values_in_beginning(shown, &matcher) == count;
+        let search = TimelineSearch::new(timeline);
+        let has_terms = search.group_count > 0;
         let mut scan = self.access.catalog.scan_by_time(timeline)?;
+
         while !self.is_cancelled()
             && let Some(records) = scan.next_batch(expected.clamp(BATCH_MIN, BATCH_MAX))?
         {
-            let records = records.into_iter().filter(|record| self.covers(record) && has_format(record));
-            let is_new = |handle: &ObjectHandle| is_listed(handle) && !timeline.skip.contains(&handle.position());
-            let handles = Vec::from_iter(records.map(ObjectHandle::from).filter(is_new));
-            let (opened, _summaries) = if count > 0 {
+            let handles = self.select_timeline_candidates(&search, records);
+
+            // Read ahead for the whole batch: the small objects if there are terms to confirm, or else only the summaries.
+            let (small_views, _prefetch) = if has_terms {
                 (self.open_small(&handles)?, None)
             } else {
-                (Vec::new(), Some(self.access.prefetch(&Vec::from_iter(handles.iter().map(|it| it.object.uuid)))))
+                let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
+                (Vec::new(), Some(self.access.prefetch(&uuids)))
             };
-            let mut opened = opened.into_iter();
+
+            let mut small_views = small_views.into_iter();
             for handle in handles {
-                let mut shown = opened.next().flatten();
-                let grant = match &shown {
-                    Some(shown) => Some(shown.grant().clone()),
+                let mut view = small_views.next().flatten();
+                let grant = match &view {
+                    Some(view) => Some(view.grant().clone()),
                     None => self.visibility(&handle)?.grant(),
                 };
-                let Some(grant) = grant.filter(is_wanted) else { continue };
-                if let Some(period) = &timeline.reported
-                    && !period.contains(&self.times(&handle, &grant)?.reported)
-                {
+                let Some(grant) = grant else { continue };
+                if !self.passes_timeline_filters(&search, &handle, &grant)? {
                     continue;
                 }
-                if seeks_topic && self.is_known_catalogue(&grant) {
-                    continue;
-                }
-                if count > 0 {
-                    // Only the whole of a STIX bundle tells whether it is a catalogue.
-                    let may_cut = tries_beginning && handle.media_type() != Some(STIX_MEDIA_TYPE);
-                    if shown.is_none() && may_cut {
-                        shown = self.open_granted_beginning(&handle, &grant)?.filter(begins_with_terms);
-                    }
-                    if shown.is_none() {
-                        let needs_whole =
-                            timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all());
-                        shown = if needs_whole {
-                            self.open_granted(&handle, grant.clone())?
-                        } else {
-                            self.open_granted_matching(&handle, grant.clone(), &any_of)?
-                        };
-                    }
-                    // Cut whole views too, so that ranks and snippets do not tell whether anything is hidden.
-                    let is_cut = |shown: &mut AuthorisedView| {
-                        may_cut && shown.view().units().len() > BEGINNING_UNITS && begins_with_terms(shown)
-                    };
-                    if let Some(longer) = shown.take_if(is_cut) {
-                        let schema = self.access.schema_of(longer.view());
-                        shown = Some(longer.into_beginning(schema));
-                    }
-                    if seeks_topic && shown.as_ref().is_some_and(|shown| self.is_catalogue(shown)) {
-                        continue;
-                    }
-                    // The index also matches hidden units and older versions, so confirm the match.
-                    if shown.as_ref().is_none_or(|shown| self.values_of(shown, &matcher, count).len() < count) {
-                        continue;
-                    }
-                    if handle.is_reference() && !shown.as_ref().is_some_and(|shown| self.is_answer(shown)) {
+
+                // The index also matches hidden units and older versions, so confirm the match.
+                if has_terms {
+                    view = self.open_for_search(&search, &handle, &grant, view)?;
+                    if !view.as_ref().is_some_and(|view| self.is_search_match(&search, view)) {
                         continue;
                     }
                     self.record_read_if(grant.strictest_tlp() == Tlp::Red, &handle)?;
                 }
-                if visit(VisibleObject { handle, grant }, shown)?.is_break() {
+
+                if visit(VisibleObject { handle, grant }, view)?.is_break() {
                     return Ok(());
                 }
             }
@@ -127,11 +119,105 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// How many of the matcher's values occur in the beginning of a view.
-    fn values_in_beginning(&self, shown: &AuthorisedView, matcher: &TermMatcher<'_>) -> usize {
-        let schema = self.access.schema_of(shown.view());
-        let units = shown.view().units().iter().enumerate();
+    /// Applies the filters that need only an object's record.
+    fn select_timeline_candidates(&self, search: &TimelineSearch<'_>, records: Vec<ObjectRecord>) -> Vec<ObjectHandle> {
+        let TimelineQuery { formats, skip, .. } = search.timeline;
+        let mut handles = Vec::new();
+        for record in records {
+            let has_format = formats.is_empty() || formats.contains(&record.format);
+            if !self.covers(&record) || !has_format {
+                continue;
+            }
+
+            let handle = ObjectHandle::from(record);
+            let is_listed = !handle.is_reference() || (search.seeks_value && self.may_be_answer(&handle));
+            if is_listed && !skip.contains(&handle.position()) {
+                handles.push(handle);
+            }
+        }
+        handles
+    }
+
+    /// Applies the filters that depend on what the principal sees of an object.
+    fn passes_timeline_filters(
+        &self,
+        search: &TimelineSearch<'_>,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<bool, StoreError> {
+        let TimelineQuery { query, tlps, reported, .. } = search.timeline;
+        if !tlps.is_empty() && !tlps.contains(&grant.strictest_tlp()) {
+            return Ok(false);
+        }
+
+        // Matching a filter by origin would reveal where an anonymous object comes from.
+        if !query.origins.is_empty() && grant.is_anonymous() {
+            return Ok(false);
+        }
+
+        if let Some(period) = reported
+            && !period.contains(&self.times(handle, grant)?.reported)
+        {
+            return Ok(false);
+        }
+
+        let is_excluded_catalogue = search.seeks_topic && self.is_known_catalogue(grant);
+        Ok(!is_excluded_catalogue)
+    }
+
+    /// Opens as little of an object as is needed to confirm the terms, unless it is `opened` already. The read is not logged.
+    fn open_for_search(
+        &self,
+        search: &TimelineSearch<'_>,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        mut opened: Option<AuthorisedView>,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        // Try the first units alone. Not for STIX, because only the whole bundle tells whether it is a catalogue.
+        let may_cut = search.tries_beginning && handle.media_type() != Some(STIX_MEDIA_TYPE);
+        if opened.is_none() && may_cut {
+            opened =
+                self.open_granted_beginning(handle, grant)?.filter(|view| self.has_terms_in_beginning(search, view));
+        }
+
+        // Otherwise open the elements that have a term, or everything if the query asks for that.
+        if opened.is_none() {
+            let needs_whole =
+                search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all());
+            opened = if needs_whole {
+                self.open_granted(handle, grant.clone())?
+            } else {
+                self.open_granted_matching(handle, grant.clone(), &search.any_of)?
+            };
+        }
+        let Some(authorised) = opened else { return Ok(None) };
+
+        // Cut whole views too, so that ranks and snippets do not tell whether anything is hidden.
+        let is_long = authorised.view().units().len() > BEGINNING_UNITS;
+        if may_cut && is_long && self.has_terms_in_beginning(search, &authorised) {
+            let schema = self.access.schema_of(authorised.view());
+            return Ok(Some(authorised.into_beginning(schema)));
+        }
+        Ok(Some(authorised))
+    }
+
+    /// Whether the visible units match every group of terms, in an object that counts for this search.
+    fn is_search_match(&self, search: &TimelineSearch<'_>, authorised: &AuthorisedView) -> bool {
+        if search.seeks_topic && self.is_catalogue(authorised) {
+            return false;
+        }
+        if self.values_of(authorised, &search.matcher, search.group_count).len() < search.group_count {
+            return false;
+        }
+        !authorised.handle().is_reference() || self.is_answer(authorised)
+    }
+
+    /// Whether the beginning of a view matches every group of terms.
+    fn has_terms_in_beginning(&self, search: &TimelineSearch<'_>, authorised: &AuthorisedView) -> bool {
+        let schema = self.access.schema_of(authorised.view());
+        let units = authorised.view().units().iter().enumerate();
         let beginning = units.filter(|(position, unit)| is_in_beginning(schema, *position, unit));
-        BTreeSet::from_iter(beginning.flat_map(|(_, unit)| matcher.values_in(schema, &unit))).len()
+        let matched = BTreeSet::from_iter(beginning.flat_map(|(_, unit)| search.matcher.values_in(schema, &unit)));
+        matched.len() == search.group_count
     }
 }

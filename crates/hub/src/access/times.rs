@@ -7,7 +7,8 @@ use cresset_provenance::StoreError;
 use super::cache::Memo;
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 
 /// The times of an object as one reader sees it, in POSIX seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,20 +66,25 @@ impl AuthorisedView {
         if let Some(dates) = self.grant().dates() {
             return ObjectTimes::new(dates, received);
         }
+
         let times = ObjectTimes::new(StatedDates::of(schema, self.view().units()), received);
         // Which elements a partial view has depends on hidden units.
-        ObjectTimes { observed: times.observed.filter(|_| !self.is_partial()), ..times }
+        if self.is_partial() { ObjectTimes { observed: None, ..times } } else { times }
     }
 }
 
 impl Reader<'_> {
     /// The times of a visible object. It is opened only if policy redacts a unit that has a date, and the read is not logged.
     pub fn times(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<ObjectTimes, StoreError> {
-        let dates = match grant.dates().or_else(|| grant.memo::<StatedDates>().map(|dates| *dates)) {
-            Some(dates) => dates,
-            None => self.open_granted(handle, grant.clone())?.map_or_else(StatedDates::default, |shown| {
-                *self.memoise(grant, || StatedDates::of(self.access.schema_of(shown.view()), shown.view().units()))
-            }),
+        let dates = if let Some(dates) = grant.dates() {
+            dates
+        } else if let Some(cached) = grant.memo::<StatedDates>() {
+            *cached
+        } else if let Some(authorised) = self.open_granted(handle, grant.clone())? {
+            let view = authorised.view();
+            *self.memoise(grant, || StatedDates::of(self.access.schema_of(view), view.units()))
+        } else {
+            StatedDates::default()
         };
         Ok(ObjectTimes::new(dates, handle.stored.0))
     }

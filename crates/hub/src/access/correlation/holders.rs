@@ -13,7 +13,8 @@ use cresset_provenance::StoreError;
 use super::signature::{FeatureFingerprint, FeatureKey};
 use crate::access::handle::ObjectHandle;
 use crate::access::list::VisibleObject;
-use crate::access::reader::{AuthorisedView, Reader};
+use crate::access::open::AuthorisedView;
+use crate::access::reader::Reader;
 use crate::catalog::{Query, SearchTerm};
 
 const BATCH_MIN: usize = 8;
@@ -44,6 +45,7 @@ pub(super) struct FeatureHolders {
 }
 
 impl FeatureHolders {
+    /// Finds the visible objects, other than `subject`, that have any of the `sought` values.
     pub(super) fn find(
         reader: &Reader<'_>,
         subject: ObjectUuid,
@@ -57,22 +59,35 @@ impl FeatureHolders {
         let catalog = &reader.access.catalog;
         let terms = Vec::from_iter(sought.iter().map(|(_, value)| SearchTerm::Exact(value.to_string())));
         let candidates = catalog.few_candidates(&terms, COMMON_ABOVE)?;
-        let few = BTreeSet::from_iter(candidates.iter().flatten().flatten().copied().filter(|uuid| *uuid != subject));
-        for uuids in Vec::from_iter(few).chunks(BATCH_MAX).take_while(|_| !reader.is_cancelled()) {
-            let live = catalog.store.catalog.currents(uuids)?.into_iter().filter_map(|current| current.live());
+
+        // Values with few candidates in the index: examine all their candidates together.
+        let mut uuids = BTreeSet::new();
+        for value_candidates in candidates.iter().flatten() {
+            uuids.extend(value_candidates.iter().copied().filter(|uuid| *uuid != subject));
+        }
+        for batch in Vec::from_iter(uuids).chunks(BATCH_MAX) {
+            if reader.is_cancelled() {
+                break;
+            }
+            let live = catalog.store.catalog.currents(batch)?.into_iter().filter_map(|current| current.live());
             found.examine(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
         }
-        for (number, (term, candidates)) in terms.into_iter().zip(&candidates).enumerate() {
-            if candidates.is_none() && found.missing(number) > 0 {
+
+        // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
+        for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
+            if value_candidates.is_none() && found.missing(number) > 0 {
                 found.scan(reader, number, term)?;
             }
         }
+
         Ok(found)
     }
 
     /// Per feature, the number of objects that have it (including the subject) and the related holders; `None` if common.
     pub(super) fn of_rare_features(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
-        self.tallies.iter().map(|it| (it.others < COMMON_ABOVE).then_some((it.others + 1, it.related.as_slice())))
+        self.tallies
+            .iter()
+            .map(|tally| (tally.others < COMMON_ABOVE).then_some((tally.others + 1, tally.related.as_slice())))
     }
 
     pub(super) fn get(&self, number: usize) -> Option<&FeatureHolder> {
@@ -102,24 +117,29 @@ impl FeatureHolders {
         self.examine(reader, &batch)
     }
 
+    /// Counts the sought features in each visible object of a batch.
     fn examine(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
-        let sign = |shown: &AuthorisedView| {
-            FeatureFingerprint::of(reader.access.schema_of(shown.view()), shown.view(), |_, _| ())
+        let fingerprint_of = |authorised: &AuthorisedView| {
+            let view = authorised.view();
+            FeatureFingerprint::of(reader.access.schema_of(view), view, |_, _| ())
         };
-        for (handle, shown) in handles.iter().zip(reader.open_small(handles)?) {
+
+        for (handle, opened) in handles.iter().zip(reader.open_small(handles)?) {
             self.examined.insert(handle.object.uuid);
             if handle.is_reference() {
                 continue;
             }
-            if let Some(shown) = shown {
-                self.add(
-                    VisibleObject { handle: handle.clone(), grant: shown.grant().clone() },
-                    Arc::new(sign(&shown)),
-                );
-            } else if let Some(grant) = reader.visibility(handle)?.grant()
-                && let Some(signature) = reader.derive(handle, |shown| Some(sign(&shown)))?
-            {
-                self.add(VisibleObject { handle: handle.clone(), grant }, signature);
+
+            if let Some(authorised) = opened {
+                let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
+                self.add(object, Arc::new(fingerprint_of(&authorised)));
+                continue;
+            }
+
+            // The batch skips large objects. They are slow to open, so their fingerprints are cached.
+            let Some(grant) = reader.visibility(handle)?.grant() else { continue };
+            if let Some(fingerprint) = reader.derive(handle, |authorised| Some(fingerprint_of(&authorised)))? {
+                self.add(VisibleObject { handle: handle.clone(), grant }, fingerprint);
             }
         }
         Ok(())
@@ -127,10 +147,10 @@ impl FeatureHolders {
 
     fn add(&mut self, object: VisibleObject, signature: Arc<FeatureFingerprint>) {
         let mut is_related = false;
-        for (number, bearing) in signature.among(&self.numbers) {
+        for (number, effect) in signature.among(&self.numbers) {
             let Some(tally) = self.tallies.get_mut(number) else { continue };
             tally.others += 1;
-            if bearing != OccurrenceEffect::Counts && tally.others < COMMON_ABOVE {
+            if effect != OccurrenceEffect::Counts && tally.others < COMMON_ABOVE {
                 tally.related.push(self.holders.len());
                 is_related = true;
             }

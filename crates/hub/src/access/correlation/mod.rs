@@ -9,7 +9,7 @@ mod rank;
 mod selection;
 mod signature;
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use cresset_interop::benign::Guard;
@@ -31,7 +31,8 @@ use self::signature::{FeatureFingerprint, FeatureKey};
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
-use super::reader::{AuthorisedView, Reader};
+use super::open::AuthorisedView;
+use super::reader::Reader;
 use super::times::ObjectTimes;
 
 /// Maximum number of related objects returned.
@@ -83,6 +84,51 @@ struct Candidate<'a> {
     topics: Vec<usize>,
 }
 
+/// A name or technique of the subject.
+struct SubjectTopic<'a> {
+    topic: &'a Topic,
+    /// The keys of all its spellings.
+    keys: Vec<FeatureKey>,
+}
+
+/// A candidate that is related to the subject.
+struct RankedCandidate<'a> {
+    /// The score, followed by the numbers that break ties.
+    rank: [f64; 4],
+    days_apart: u64,
+    candidate: Candidate<'a>,
+}
+
+impl Candidate<'_> {
+    /// Adds those of the subject's topics that the object states, and returns all that the two share.
+    fn collect_shared_topics<'t>(&mut self, topics: &[SubjectTopic<'t>]) -> Vec<&'t Topic> {
+        for (number, topic) in topics.iter().enumerate() {
+            if topic.keys.iter().any(|key| self.holder.signature.relates_by(key)) {
+                self.topics.push(number);
+            }
+        }
+        self.topics.sort_unstable();
+        self.topics.dedup();
+
+        self.topics.iter().filter_map(|number| topics.get(*number)).map(|shared| shared.topic).collect()
+    }
+}
+
+impl RankedCandidate<'_> {
+    /// Orders by descending rank, then by closeness in time, then newest first.
+    fn compare_best_first(&self, other: &Self) -> Ordering {
+        for (own_rank, other_rank) in self.rank.iter().zip(&other.rank) {
+            let ordering = other_rank.total_cmp(own_rank);
+            if ordering.is_ne() {
+                return ordering;
+            }
+        }
+
+        let tie_break = |ranked: &Self| (ranked.days_apart, Reverse(ranked.candidate.holder.object.handle.position()));
+        tie_break(self).cmp(&tie_break(other))
+    }
+}
+
 impl Reader<'_> {
     /// Finds objects of any format that share values with `subject`. Ignores their TLP:RED units, and relates exercises only to
     /// exercises.
@@ -101,31 +147,34 @@ impl Reader<'_> {
         resolve: impl FnOnce(&ObjectNames) -> Vec<EntityTerms>,
         compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
     ) -> Result<Correlation, StoreError> {
+        // Choose the subject's values and names to look up.
         let mut selection = FeatureSelection::default();
         let schema = self.access.schema_of(subject.view());
         let own = FeatureFingerprint::of(schema, subject.view(), |key, feature| selection.offer(key, feature, guard));
         let names = if own.is_muted { Vec::new() } else { resolve(&own.names) };
+
+        // Without a complete index, each lookup would read every object.
         let is_indexing = self.access.is_indexing();
         let values: &[_] = if self.access.catalog.is_indexing() { &[] } else { selection.values.as_slice() };
 
+        // Find the visible objects that have any of them.
         let reader = self.of_all_formats().for_related_objects();
         let by_value = FeatureHolders::find(&reader, subject.handle().object.uuid, values)?;
         let by_name = NameHolders::find(&reader, subject.handle(), if is_indexing { &[] } else { names.as_slice() })?;
-        let techniques = selection.techniques.iter().map(|(key, topic)| (topic, vec![*key]));
-        let topics = Vec::from_iter(names.iter().map(|name| (&name.topic, name.keys())).chain(techniques));
 
+        let mut topics =
+            Vec::from_iter(names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.keys() }));
+        topics.extend(selection.techniques.iter().map(|(key, topic)| SubjectTopic { topic, keys: vec![*key] }));
+
+        // Rank each by what it shares with the subject, and drop those that share too little.
         let mut ranked = Vec::new();
         for mut candidate in candidates(values, &by_value, &by_name) {
             let FeatureHolder { object, signature } = candidate.holder;
             if signature.is_muted || signature.is_exercise != own.is_exercise {
                 continue;
             }
-            let named =
-                topics.iter().enumerate().filter(|(_, (_, keys))| keys.iter().any(|it| signature.relates_by(it)));
-            candidate.topics.extend(named.map(|(number, _)| number));
-            candidate.topics.sort_unstable();
-            candidate.topics.dedup();
-            let mut shared = Vec::from_iter(candidate.topics.iter().filter_map(|number| Some(topics.get(*number)?.0)));
+
+            let mut shared = candidate.collect_shared_topics(&topics);
             let kinds = Vec::from_iter(shared.iter().map(|topic| topic.kind));
             shared.retain(|topic| topic.kind != TopicKind::Technique);
             let days_apart = day_of(&object.handle, &object.grant).abs_diff(day_of(subject.handle(), subject.grant()));
@@ -136,33 +185,15 @@ impl Reader<'_> {
                 names: compare(&own.names, &signature.names, &shared),
                 days_apart,
             };
-            let Some(rank) = overlap.rank(guard) else { continue };
-            ranked.push((rank, (days_apart, Reverse(object.handle.position())), candidate));
+            if let Some(rank) = overlap.rank(guard) {
+                ranked.push(RankedCandidate { rank, days_apart, candidate });
+            }
         }
-        ranked.sort_by(|one, other| {
-            let by_rank = other.0.iter().zip(&one.0).map(|(other, one)| other.total_cmp(one)).find(|it| it.is_ne());
-            by_rank.unwrap_or_else(|| one.1.cmp(&other.1))
-        });
+        ranked.sort_by(RankedCandidate::compare_best_first);
 
-        let mut holders = BTreeMap::<usize, usize>::new();
-        for number in ranked.iter().flat_map(|(.., candidate)| &candidate.topics) {
-            *holders.entry(*number).or_insert(1) += 1;
-        }
         let total = ranked.len();
-        let hits = ranked.into_iter().take(RELATED_MAX).map(|([score, ..], _, mut candidate)| {
-            candidate.values.sort_unstable();
-            let values = candidate.values.iter().map(|(objects, value)| SharedFeature {
-                feature: ObjectFeature::Value(Observable::clone(value)),
-                objects: *objects,
-            });
-            let named = candidate.topics.iter().filter_map(|number| {
-                let feature = ObjectFeature::Topic(Topic::clone(topics.get(*number)?.0));
-                Some(SharedFeature { feature, objects: *holders.get(number)? })
-            });
-            CorrelationHit { object: candidate.holder.object.clone(), score, shared: values.chain(named).collect() }
-        });
         Ok(Correlation {
-            hits: hits.collect(),
+            hits: build_hits(ranked, &topics),
             total,
             features: own.count(None) + names.len(),
             looked_up: values.len() + by_name.looked_up,
@@ -173,6 +204,34 @@ impl Reader<'_> {
     }
 }
 
+/// Turns the first [`RELATED_MAX`] candidates into hits, each with the features that it shares with the subject.
+fn build_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[SubjectTopic<'_>]) -> Vec<CorrelationHit> {
+    // Each count starts at one, for the subject itself.
+    let mut objects_per_topic = BTreeMap::<usize, usize>::new();
+    for number in ranked.iter().flat_map(|related| &related.candidate.topics) {
+        *objects_per_topic.entry(*number).or_insert(1) += 1;
+    }
+
+    let mut hits = Vec::new();
+    for RankedCandidate { rank: [score, ..], mut candidate, .. } in ranked.into_iter().take(RELATED_MAX) {
+        // Values come first, and the rarest of them at the top.
+        let mut shared = Vec::new();
+        candidate.values.sort_unstable();
+        for (objects, value) in candidate.values {
+            shared.push(SharedFeature { feature: ObjectFeature::Value(value.clone()), objects });
+        }
+
+        for number in candidate.topics {
+            let Some(entry) = topics.get(number) else { continue };
+            let Some(&objects) = objects_per_topic.get(&number) else { continue };
+            shared.push(SharedFeature { feature: ObjectFeature::Topic(entry.topic.clone()), objects });
+        }
+
+        hits.push(CorrelationHit { object: candidate.holder.object.clone(), score, shared });
+    }
+    hits
+}
+
 /// The objects that were found by a rare value or by a name, each once.
 fn candidates<'a>(
     values: &'a [(FeatureKey, Observable)],
@@ -181,12 +240,14 @@ fn candidates<'a>(
 ) -> Vec<Candidate<'a>> {
     let mut all = BTreeMap::<ObjectUuid, Candidate<'a>>::new();
     let new = |holder: &'a FeatureHolder| Candidate { holder, values: Vec::new(), topics: Vec::new() };
+
     for ((_, value), others) in values.iter().zip(by_value.of_rare_features()) {
         let Some((objects, related)) = others else { continue };
         for holder in related.iter().filter_map(|number| by_value.get(*number)) {
             all.entry(holder.object.handle.object.uuid).or_insert_with(|| new(holder)).values.push((objects, value));
         }
     }
+
     for (holder, name) in &by_name.found {
         all.entry(holder.object.handle.object.uuid).or_insert_with(|| new(holder)).topics.push(*name);
     }

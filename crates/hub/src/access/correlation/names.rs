@@ -64,36 +64,45 @@ impl EntityTerms {
 }
 
 impl NameHolders {
+    /// Finds the newest visible objects for each name in turn, until a limit on names, objects or units is reached.
     pub(super) fn find(reader: &Reader<'_>, subject: &ObjectHandle, names: &[EntityTerms]) -> Result<Self, StoreError> {
         let mut holders = Self::default();
-        let mut skip = BTreeSet::from([subject.position()]);
-        let mut units = 0;
+        let mut visited = BTreeSet::from([subject.position()]);
+        let mut units_read = 0;
+
         for (number, name) in names.iter().enumerate() {
             let limit = OBJECTS_MAX.min(holders.found.len() + OBJECTS_PER_NAME_MAX);
-            if number >= NAMES_MAX || holders.found.len() >= limit || units >= UNITS_MAX {
+            if number >= NAMES_MAX || holders.found.len() >= limit || units_read >= UNITS_MAX {
                 holders.is_cut = true;
                 break;
             }
+
+            // An object that an earlier name has found is not read again.
             let query = Query { terms: vec![name.terms.clone()], ..Query::default() };
             let timeline = TimelineQuery {
                 query,
-                skip: skip.clone(),
+                skip: visited.clone(),
                 whole_units_max: Some(u64::MAX),
                 ..TimelineQuery::default()
             };
-            reader.timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, shown| {
-                let Some(shown) = shown.filter(|_| object.handle.object.uuid != subject.object.uuid) else {
+            reader.timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
+                let Some(authorised) = authorised else { return Ok(ControlFlow::Continue(())) };
+                if object.handle.object.uuid == subject.object.uuid {
                     return Ok(ControlFlow::Continue(()));
-                };
-                if holders.found.len() >= limit || units >= UNITS_MAX {
+                }
+                if holders.found.len() >= limit || units_read >= UNITS_MAX {
                     holders.is_cut = true;
                     return Ok(ControlFlow::Break(()));
                 }
-                let view = shown.view();
-                let sign = || Arc::new(FeatureFingerprint::of(reader.access.schema_of(view), view, |_, _| ()));
-                let signature = reader.memoised(&object.grant).unwrap_or_else(sign);
-                units += view.units().len();
-                skip.insert(object.handle.position());
+
+                let view = authorised.view();
+                let signature = match reader.memoised(&object.grant) {
+                    Some(cached) => cached,
+                    None => Arc::new(FeatureFingerprint::of(reader.access.schema_of(view), view, |_, _| ())),
+                };
+
+                units_read += view.units().len();
+                visited.insert(object.handle.position());
                 holders.found.push((FeatureHolder { object, signature }, number));
                 Ok(ControlFlow::Continue(()))
             })?;

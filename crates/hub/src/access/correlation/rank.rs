@@ -37,15 +37,11 @@ pub(super) struct Overlap<'a> {
 impl Overlap<'_> {
     /// The score, followed by the numbers that break ties. `None` if the objects are not related.
     pub(super) fn rank(&self, guard: &Guard) -> Option<[f64; 4]> {
-        let [one, other] = self.objects;
-        let share =
-            |sum: f64, kind| (sum / (one.count(kind) as f64 * other.count(kind) as f64).sqrt().max(1.0)).min(1.0);
-        let shared = |kind: TopicKind| self.topics.iter().filter(|it| **it == kind).count();
-        let similarity = |kind: TopicKind| share(shared(kind) as f64, Some(kind));
-        let rarity = |objects: usize| (2.0 * COMMON_ABOVE as f64 / objects as f64).log(COMMON_ABOVE as f64);
-        let values = share(self.values.iter().map(|(objects, _)| rarity(*objects)).sum(), None).sqrt();
-        let names: f64 = NAME_KINDS.iter().map(|(kind, weight)| weight * similarity(*kind)).sum();
+        let total_rarity = self.values.iter().map(|(objects, _)| rarity_weight(*objects)).sum();
+        let values = self.normalise_by_size(total_rarity, None).sqrt();
+        let names: f64 = NAME_KINDS.iter().map(|(kind, weight)| weight * self.topic_similarity(*kind)).sum();
 
+        // Each kind of evidence has its own band of scores, so a weaker kind never outranks a stronger one.
         let score = if self.has_indicators(guard) {
             1.0 + values
         } else if self.names == NameMatch::DifferentActors {
@@ -58,7 +54,20 @@ impl Overlap<'_> {
         } else {
             return None;
         };
-        Some([score, names, values, similarity(TopicKind::Technique)])
+        Some([score, names, values, self.topic_similarity(TopicKind::Technique)])
+    }
+
+    /// How much of their topics of one kind the objects share, from 0 to 1.
+    fn topic_similarity(&self, kind: TopicKind) -> f64 {
+        let shared = self.topics.iter().filter(|other| **other == kind).count();
+        self.normalise_by_size(shared as f64, Some(kind))
+    }
+
+    /// Divides a weight by the geometric mean of the objects' numbers of topics of a kind, or of values. At most 1.
+    fn normalise_by_size(&self, weight: f64, kind: Option<TopicKind>) -> f64 {
+        let [subject, other] = self.objects;
+        let mean_size = (subject.count(kind) as f64 * other.count(kind) as f64).sqrt();
+        (weight / mean_size.max(1.0)).min(1.0)
     }
 
     /// Whether the objects share a strong indicator, or weak ones that are many or that a shared name supports.
@@ -70,6 +79,7 @@ impl Overlap<'_> {
             }
             *weak.entry(value.kind()).or_default() += 1;
         }
+
         let Some(most) = weak.values().copied().max() else { return false };
         let has_name = self.topics.iter().any(|kind| *kind != TopicKind::Technique);
         let is_large_part = weak.values().sum::<usize>() * WEAK_ONE_IN >= self.sizes().0;
@@ -91,11 +101,13 @@ impl Overlap<'_> {
     fn has_vulnerabilities(&self) -> bool {
         let values = self.values.iter().map(|(_, value)| *value);
         let shared = Vec::from_iter(values.filter(|value| matches!(value, Observable::Vulnerability(_))));
+
         let is_subject = |value: &Observable| {
             let in_title = |object: &FeatureFingerprint| in_text(&object.names.title).any(|named| named == *value);
             self.objects.into_iter().any(in_title)
                 && self.objects.into_iter().all(|object| object.vulnerabilities == 1 || in_title(object))
         };
+
         let are_most = shared.len() > 1
             && shared.len() * CONTEXT_ONE_IN >= self.sizes().0
             && self.objects.iter().all(|object| shared.len() * 2 >= object.vulnerabilities);
@@ -114,6 +126,11 @@ impl Overlap<'_> {
         let [one, other] = self.objects.map(|object| object.count(None));
         (one.min(other), one.max(other))
     }
+}
+
+/// The weight of a value that this many objects have: 1 for two objects, and less for more.
+fn rarity_weight(objects: usize) -> f64 {
+    (2.0 * COMMON_ABOVE as f64 / objects as f64).log(COMMON_ABOVE as f64)
 }
 
 /// Whether a value points to one activity. Unrelated attacks share file names, hosting providers and vulnerabilities.

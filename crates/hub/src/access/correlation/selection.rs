@@ -28,6 +28,7 @@ impl FeatureSelection {
         if (is_full && self.is_cut) || !self.known.insert(key) {
             return;
         }
+
         match feature {
             ObjectFeature::Value(value) if guard.check(&value).is_some() => {}
             ObjectFeature::Topic(topic) if topic.kind != TopicKind::Technique => {}

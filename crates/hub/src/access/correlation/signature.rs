@@ -72,53 +72,65 @@ impl FeatureKey {
     }
 }
 
+impl ObjectNames {
+    fn add_stated_name(&mut self, topic: &Topic) {
+        let of_kind = self.stated.iter().filter(|known| known.kind == topic.kind).count();
+        if of_kind < NAMES_MAX && !self.stated.contains(topic) {
+            self.stated.push(topic.clone());
+        }
+    }
+}
+
 impl FeatureFingerprint {
-    /// Calls `visit` for each occurrence of a feature that can relate objects. A catalogue has none.
+    /// Hashes the features of a view, and calls `visit` for each occurrence of one that can relate objects.
     pub(super) fn of(
         schema: &dyn Schema,
         view: &VerifiedView,
         mut visit: impl FnMut(FeatureKey, ObjectFeature),
     ) -> Self {
-        let container = view.units().of_kind(UnitKind::Container).next();
-        let (is_muted, is_exercise) = container.map_or((false, false), |it| (is_exempt(&it), it.marking.exercise));
+        let mut is_muted = false;
+        let mut is_exercise = false;
+        if let Some(container) = view.units().of_kind(UnitKind::Container).next() {
+            is_muted = is_exempt(&container);
+            is_exercise = container.marking.exercise;
+        }
+
         let mut keys = Vec::new();
         let mut names = ObjectNames::default();
         let mut vulnerabilities = HashSet::new();
+
+        // A catalogue lists unrelated things side by side, so it gets no features.
         let is_report = !is_catalogue(view.units());
         if is_report {
             names.title = title(schema, view.units());
             names.tags = plain_tags(schema, view);
             each_feature(schema, view.units(), |feature, effect| {
                 let key = FeatureKey::of(&feature);
+
+                // A muted object's features count towards how common they are, but relate nothing.
                 let effect = if is_muted { OccurrenceEffect::Counts } else { effect };
                 keys.push((key, effect));
                 if effect == OccurrenceEffect::Counts {
                     return;
                 }
+
                 match &feature {
                     ObjectFeature::Value(Observable::Vulnerability(_)) => {
                         vulnerabilities.insert(key);
                     }
-                    ObjectFeature::Topic(topic) if topic.kind != TopicKind::Technique => {
-                        let of_kind = names.stated.iter().filter(|known| known.kind == topic.kind).count();
-                        if of_kind < NAMES_MAX && !names.stated.contains(topic) {
-                            names.stated.push(topic.clone());
-                        }
-                    }
+                    ObjectFeature::Topic(topic) if topic.kind != TopicKind::Technique => names.add_stated_name(topic),
                     _ => {}
                 }
                 visit(key, feature);
             });
         }
+
         // The strongest effect sorts first, so it survives deduplication.
         keys.sort_unstable();
         keys.dedup_by_key(|(key, _)| *key);
-        let counts = keys.chunk_by(|one, other| one.0.kind == other.0.kind).filter_map(|same| {
-            let relating = same.iter().filter(|(_, effect)| *effect != OccurrenceEffect::Counts);
-            Some((same.first()?.0.kind, relating.count()))
-        });
+
         Self {
-            counts: counts.collect(),
+            counts: count_relating_features(&keys),
             keys: keys.into(),
             vulnerabilities: vulnerabilities.len(),
             names,
@@ -150,6 +162,17 @@ impl FeatureFingerprint {
             sought.iter().filter_map(|(key, entry)| Some((*entry, find(&self.keys, key)?))).collect()
         }
     }
+}
+
+/// For each kind in the sorted `keys`, the number of features that can relate objects.
+fn count_relating_features(keys: &[(FeatureKey, OccurrenceEffect)]) -> Box<[(Option<TopicKind>, usize)]> {
+    let mut counts = Vec::new();
+    for same_kind in keys.chunk_by(|(one, _), (other, _)| one.kind == other.kind) {
+        let Some((first, _)) = same_kind.first() else { continue };
+        let relating = same_kind.iter().filter(|(_, effect)| *effect != OccurrenceEffect::Counts);
+        counts.push((first.kind, relating.count()));
+    }
+    counts.into()
 }
 
 fn plain_tags(schema: &dyn Schema, view: &VerifiedView) -> Vec<String> {

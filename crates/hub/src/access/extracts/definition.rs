@@ -73,7 +73,8 @@ impl Extractor {
 
     /// `None` if the version is erased, or of a format without rows.
     pub(super) fn id(&self, record: &ObjectRecord) -> Option<ExtractId> {
-        ExtractId::of(self.kind as u8, record).filter(|_| (self.covers)(&record.format))
+        let id = ExtractId::of(self.kind as u8, record)?;
+        if (self.covers)(&record.format) { Some(id) } else { None }
     }
 }
 

@@ -79,6 +79,8 @@ impl AccessService {
                 tokio::task::yield_now().await;
                 continue;
             }
+
+            // Give way to publishing and ingest: wait for a quiet period, but not for ever.
             for _ in 0..BUSY_PERIODS_MAX {
                 let before = head()?;
                 tokio::time::sleep(QUIET_PERIOD).await;
@@ -91,11 +93,14 @@ impl AccessService {
 
     /// A new extract or revision changes the name, and so starts from the first change.
     fn extract_follower(&self, extractors: &[Extractor]) -> Follower {
-        let name = Vec::from_iter(extractors.iter().map(|it| format!("{}.{}", it.kind as u8, it.revision))).join("-");
+        let name = Vec::from_iter(
+            extractors.iter().map(|extractor| format!("{}.{}", extractor.kind as u8, extractor.revision)),
+        )
+        .join("-");
         Follower::with_key(self.catalog.clone(), &format!("{EXTRACT_CURSORS}{name}"))
     }
 
-    /// Handles the next changes, and returns whether there are more.
+    /// Stores the extracts for the next page of the change feed, and returns whether there are more changes.
     fn extract_step(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
         let follower = self.extract_follower(extractors);
         let after = follower.position()?.unwrap_or(Cursor::START);
@@ -103,6 +108,8 @@ impl AccessService {
         if page.next == after {
             return Ok(false);
         }
+
+        // Collect the newest version of each changed object, once.
         let store = &self.log.store;
         let uuids = Vec::from_iter(page.items.iter().map(|change| change.record.object.uuid));
         let mut newest = Vec::<ObjectRecord>::new();
@@ -114,6 +121,8 @@ impl AccessService {
             if is_superseded || newest.iter().any(|other| other.object == record.object) {
                 continue;
             }
+
+            // Large objects end the step early, because a hub can stop only between steps.
             units += record.units;
             newest.push(record);
             if units >= STEP_UNITS {
@@ -122,9 +131,12 @@ impl AccessService {
                 break;
             }
         }
+
         // The write holds the commit lock, so it must not run at the pool's low priority.
         let writes = parallel::EXTRACT.run(|| self.extract_all(newest, extractors))?;
         store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
+
+        // The position moves last, so that a crash repeats the step.
         follower.set_position(page.next)?;
         *self.catalog.extracted.lock() = Some(page.next);
         Ok(page.more)
@@ -135,6 +147,7 @@ impl AccessService {
         let records = Vec::from_iter(pending.iter().map(|version| &version.record));
         let small = self.catalog.open_small(&records, |number, summary, _| Some((number, summary)))?;
         let mut small: HashMap<_, _> = small.into_iter().map(|((at, summary), view)| (at, (summary, view))).collect();
+
         let mut writes = ExtractWrites::default();
         for (number, version) in pending.iter().enumerate() {
             let record = &version.record;
@@ -143,6 +156,7 @@ impl AccessService {
                 opened => opened,
             };
             let Some((summary, view)) = opened else { continue };
+
             // The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
             match catch_unwind(AssertUnwindSafe(|| self.extract_version(version, summary, view, &mut writes))) {
                 Ok(done) => done?,
@@ -152,21 +166,28 @@ impl AccessService {
         Ok(writes)
     }
 
+    /// Finds the versions that lack a usable extract of the current revision, and the extracts that each one lacks.
     fn lacking_extracts(
         &self,
         records: Vec<ObjectRecord>,
         extractors: &[Extractor],
     ) -> Result<Vec<PendingVersion>, StoreError> {
         let store = &self.log.store;
-        let wanted =
-            |record: &ObjectRecord| Vec::from_iter(extractors.iter().filter_map(|it| Some((*it, it.id(record)?))));
-        let ids = Vec::from_iter(records.iter().flat_map(wanted).map(|(_, id)| id));
+
+        // Read all extracts at once. They come back in the order in which the loop below needs them.
+        let mut ids = Vec::new();
+        for record in &records {
+            ids.extend(extractors.iter().filter_map(|extractor| extractor.id(record)));
+        }
         let mut stored = store.catalog.extracts(&ids)?.into_iter();
+
         let mut pending = Vec::new();
         for record in records {
             let mut missing = Vec::new();
-            for (extractor, id) in wanted(&record) {
-                if LoadedExtract::complete(store, stored.next().flatten(), extractor.revision)?.is_none() {
+            for &extractor in extractors {
+                let Some(id) = extractor.id(&record) else { continue };
+                let bytes = stored.next().flatten();
+                if LoadedExtract::complete(store, bytes, extractor.revision)?.is_none() {
                     missing.push((extractor, id));
                 }
             }
@@ -177,6 +198,8 @@ impl AccessService {
         Ok(pending)
     }
 
+    /// Computes the missing extracts of one version. Adds them to `writes`, with the older ones that they make
+    /// obsolete.
     fn extract_version(
         &self,
         version: &PendingVersion,
@@ -189,27 +212,33 @@ impl AccessService {
         let handle = ObjectHandle::from(version.record.clone());
         let classes = classes_digest(&summary);
         let view = without_key(view);
+
+        // Rows are made from the whole object and tagged with their unit's marking class. Policy applies when they are read.
         let grant = ReadGrant::everything(self.new_profile(&handle, summary)?);
-        let by_unit = match grant.verdict.len() {
-            1 => None,
-            _ => match grant.classes_by_unit(&view, self.schema_of(&view)) {
-                None => return Ok(()),
-                found => found,
-            },
+        let by_unit = if grant.verdict.len() == 1 {
+            None
+        } else {
+            let Some(by_unit) = grant.classes_by_unit(&view, self.schema_of(&view)) else { return Ok(()) };
+            Some(by_unit)
         };
-        let mut others = catalog.object_records(&object.uuid)?;
-        others.retain(|other| other.object != object);
+
+        let mut other_versions = catalog.object_records(&object.uuid)?;
+        other_versions.retain(|other| other.object != object);
         for (extractor, id) in &version.missing {
-            let earlier = Vec::from_iter(others.iter().filter_map(|other| extractor.id(other)));
-            let mut earlier = catalog.existing_extracts(&earlier)?;
+            let other_ids = Vec::from_iter(other_versions.iter().filter_map(|other| extractor.id(other)));
+            let mut earlier = catalog.existing_extracts(&other_ids)?;
+
+            // Oversized rows are not stored; readers then open the object itself.
             let rows = (extractor.run)(self.formats(), &view, by_unit.as_deref());
             if rows.bytes.len() <= ROW_BYTES_MAX {
-                let is_grouped = extractor.is_scanned && others.is_empty();
+                let is_grouped = extractor.is_scanned && other_versions.is_empty();
                 let group = if is_grouped { self.decision_group(&handle, &grant.profile)? } else { None };
                 let revision = extractor.revision;
                 let header = ExtractHeader { revision, uuid: object.uuid, version: object.version, classes, group };
                 writes.new.push((object, *id, self.encode_extract(&header, &rows, &mut earlier)?));
             }
+
+            // Encoding has removed from `earlier` the extracts that the new one is a patch against.
             writes.obsolete.append(&mut earlier);
         }
         Ok(())
@@ -223,7 +252,8 @@ impl AccessService {
         earlier: &mut Vec<ExtractId>,
     ) -> Result<ExtractBytes, StoreError> {
         let whole = header.encode_whole(rows);
-        if let Some(id) = earlier.last().copied().filter(|_| rows.bytes.len() >= PATCHED_BYTES_MIN)
+        if rows.bytes.len() >= PATCHED_BYTES_MIN
+            && let Some(id) = earlier.last().copied()
             && let Some(base) = LoadedExtract::read(&self.log.store, id, header.revision)?
             && let Some(patch) = header.encode_patch(rows, id, &base, whole.len())
         {

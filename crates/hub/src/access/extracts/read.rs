@@ -56,11 +56,13 @@ impl<'a> Reader<'a> {
         handles: &'r [ObjectHandle],
     ) -> Result<impl Iterator<Item = ExtractResult<E::Row>> + use<'r, 'a, E>, StoreError> {
         let extractor = Extractor::of::<E>();
-        let mut all = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
+        let mut entries = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
+
+        // Only small objects are read ahead, so that a batch needs little memory.
         let mut small = Vec::new();
         let mut records = Vec::new();
         let mut ids = Vec::new();
-        for (handle, (_, ahead)) in handles.iter().zip(&mut all) {
+        for (handle, (_, ahead)) in handles.iter().zip(&mut entries) {
             if let Some(record) = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)
                 && let Some(id) = extractor.id(record)
             {
@@ -69,16 +71,22 @@ impl<'a> Reader<'a> {
                 ids.push(id);
             }
         }
+
+        // Load their summaries in one read. Returning `None` leaves the objects themselves unopened.
         self.access.catalog.open_small(&records, |number, summary, _| {
             let (handle, ahead) = small.get_mut(number)?;
             // After an error the summary is read again, which reports it.
             ahead.profile = self.access.new_profile(handle, summary).ok();
             None::<()>
         })?;
+
+        // Load their stored extracts in another.
         for ((_, ahead), extract) in small.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
             ahead.extract = extract;
         }
-        Ok(all.into_iter().map(move |(handle, ahead)| self.extract_with::<E>(handle, ahead)))
+
+        // Policy is asked only when the caller takes an item.
+        Ok(entries.into_iter().map(move |(handle, ahead)| self.extract_with::<E>(handle, ahead)))
     }
 
     fn extract_with<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {
@@ -91,11 +99,13 @@ impl<'a> Reader<'a> {
         if !handle.media_type().is_some_and(E::covers) {
             return Ok(Some(Extracted { grant, rows: Vec::new() }));
         }
+
         let is_red = match E::USES_ALL_UNITS {
             true => grant.shows_red_heading() || grant.shows_red_tag(),
             false => grant.strictest_tlp() == Tlp::Red,
         };
         self.record_read_if(is_red, handle)?;
+
         let rows = match self.stored_rows::<E>(handle, &grant, ahead.extract)? {
             None => self.rows_of_object::<E>(handle, &grant)?,
             stored => stored,
@@ -115,10 +125,12 @@ impl<'a> Reader<'a> {
         if (E::USES_ALL_UNITS && !grant.shows_all()) || store.catalog.is_unreadable(&handle.object) {
             return Ok(None);
         }
+
         let loaded = match read_ahead {
             None => LoadedExtract::read(store, id, extractor.revision)?,
             own => LoadedExtract::complete(store, own, extractor.revision)?,
         };
+
         let fits = |loaded: &LoadedExtract| {
             loaded.header.is_of(&handle.object) && loaded.header.classes == classes_digest(&grant.profile.summary)
         };
@@ -133,6 +145,7 @@ impl<'a> Reader<'a> {
         if let Some(known) = grant.memo::<RedactedRows<E>>() {
             return Ok(known.0.all());
         }
+
         let Some(shown) = self.open_granted(handle, grant.clone())? else { return Ok(None) };
         let encoded = encode_rows::<E>(self.access.formats(), shown.view(), None);
         let rows = encoded.all();

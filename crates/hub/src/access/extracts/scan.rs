@@ -56,6 +56,21 @@ struct VisibleGroup {
     went_to_all: Option<bool>,
 }
 
+impl VisibleGroup {
+    /// Describes another object of the group, from its extract and the facts that all members share.
+    fn describe_member(&self, header: &ExtractHeader, id: ExtractId) -> ScannedObject<'_> {
+        ScannedObject {
+            uuid: header.uuid,
+            version: header.version,
+            stored: id.stored(),
+            origin: self.handle.origin,
+            media_type: self.handle.media_type().unwrap_or_default(),
+            grant_digest: self.grant_digest,
+            went_to_all: self.went_to_all,
+        }
+    }
+}
+
 /// The objects in a part of the change feed.
 struct ChangedObjects {
     /// Sorted. An object is there several times unless it was only stored, and only once.
@@ -105,6 +120,7 @@ impl AccessService {
             return Ok(None);
         }
         let Some(recipients) = self.recipients(record)? else { return Ok(None) };
+
         // Names what is left out, so that a new field of the summary separates groups. The title is not encoded.
         let summary =
             CatalogSummary { tags: Vec::new(), more_tags: false, authorship: None, ..profile.summary.clone() };
@@ -126,47 +142,49 @@ impl Reader<'_> {
     ) -> Result<Vec<ObjectUuid>, StoreError> {
         let mut changed = ChangedObjects::since(self.access, since)?;
         let engine = &self.decider.engine;
+
         // Assets and confirmations make the decision differ within a group.
         if E::USES_ALL_UNITS || self.principal().assets.is_some() || engine.reads_anchoring() {
             return Ok(changed.remaining());
         }
+
         let store = &self.access.log.store;
         let forked = BTreeSet::from_iter(store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
         let revision = Extractor::of::<E>().revision;
         let mut decisions = HashMap::new();
-        let mut read = |id: ExtractId, bytes: &[u8]| -> Result<(), StoreError> {
+
+        // An early return leaves the object among the remaining ones, which the caller reads one by one.
+        let mut visit_extract = |id: ExtractId, bytes: &[u8]| -> Result<(), StoreError> {
             let Some(layer) = ExtractLayer::decode(bytes, revision) else { return Ok(()) };
             let header = &layer.header;
-            let Some((group, is_done)) = header.group.zip(changed.untouched(&header.uuid)) else { return Ok(()) };
+            let Some(group) = header.group else { return Ok(()) };
+            let Some(is_done) = changed.untouched(&header.uuid) else { return Ok(()) };
+
+            // Ask policy once for each group. If a rule reads the clock, the time of storage matters too.
             if decisions.len() >= GROUPS_MAX {
                 decisions.clear();
             }
-            let decision = match decisions.entry((group, engine.reads_clock().then_some(id.stored().0))) {
+            let stored_at = if engine.reads_clock() { Some(id.stored().0) } else { None };
+            let decision = match decisions.entry((group, stored_at)) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(place) => match self.decide_group(header, id, &forked)? {
                     Some(decision) => place.insert(decision),
                     None => return Ok(()),
                 },
             };
+
             if let GroupDecision::Visible(first) = decision {
                 let Some(rows) = layer.whole_rows().and_then(|rows| rows.visible(&first.grant)) else { return Ok(()) };
-                let object = ScannedObject {
-                    uuid: header.uuid,
-                    version: header.version,
-                    stored: id.stored(),
-                    origin: first.handle.origin,
-                    media_type: first.handle.media_type().unwrap_or_default(),
-                    grant_digest: first.grant_digest,
-                    went_to_all: first.went_to_all,
-                };
-                visit(&object, rows);
+                visit(&first.describe_member(header, id), rows);
             }
             *is_done = true;
             Ok(())
         };
-        store
-            .catalog
-            .scan_extracts(E::KIND as u8, since, |id, bytes| read(id, bytes).map(|()| !self.is_cancelled()))?;
+
+        store.catalog.scan_extracts(E::KIND as u8, since, |id, bytes| {
+            visit_extract(id, bytes)?;
+            Ok(!self.is_cancelled())
+        })?;
         Ok(changed.remaining())
     }
 
@@ -177,17 +195,19 @@ impl Reader<'_> {
         id: ExtractId,
         forked: &BTreeSet<LogId>,
     ) -> Result<Option<GroupDecision>, StoreError> {
-        let is_it = |it: &ObjectHandle| header.is_of(&it.object) && it.stored == id.stored();
-        let Some(handle) = self.current(&header.uuid)?.filter(is_it) else { return Ok(None) };
+        let matches_extract = |current: &ObjectHandle| header.is_of(&current.object) && current.stored == id.stored();
+        let Some(handle) = self.current(&header.uuid)?.filter(matches_extract) else { return Ok(None) };
         let Some(profile) = self.access.uncached_profile(&handle)? else { return Ok(None) };
         if forked.contains(&handle.object.log) || self.access.decision_group(&handle, &profile)? != header.group {
             return Ok(None);
         }
+
         let Some(grant) = self.decide(&handle, profile, None)?.grant() else { return Ok(Some(GroupDecision::Hidden)) };
         // Each read of TLP:RED is logged.
         if grant.strictest_tlp() == Tlp::Red {
             return Ok(None);
         }
+
         let went_to_all = self.went_to_all(&handle, &grant)?;
         let first = VisibleGroup { grant_digest: grant.digest(), handle, grant, went_to_all };
         Ok(Some(GroupDecision::Visible(Box::new(first))))

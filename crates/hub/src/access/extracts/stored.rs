@@ -88,18 +88,28 @@ impl ExtractHeader {
         base: &LoadedExtract,
         whole_bytes: usize,
     ) -> Option<ExtractBytes> {
-        let new = frames(&rows.bytes).filter(|_| base.bases.len() < PATCHES_MAX)?;
+        if base.bases.len() >= PATCHES_MAX {
+            return None;
+        }
+
+        // Rows that the base has too are named by their position. Only the others are stored.
+        let new_frames = frames(&rows.bytes)?;
+        let base_frames = frames(&base.rows.bytes)?;
         let mut steps = Vec::new();
         let mut inserted = Vec::new();
-        for step in diff(frames(&base.rows.bytes)?, new.iter().copied()) {
+        for step in diff(base_frames, new_frames.iter().copied()) {
             match step {
                 Step::Copy(range) => steps.push((Some(range.start), range.len())),
                 Step::Insert(range) => {
                     steps.push((None, range.len()));
-                    new.get(range)?.iter().for_each(|frame| inserted.extend_from_slice(frame));
+                    for frame in new_frames.get(range)? {
+                        inserted.extend_from_slice(frame);
+                    }
                 }
             }
         }
+
+        // A reader loads the whole chain of patches, so it is their total size that counts.
         let patch = self.encode_layer(rows, Some(RowPatch { base: base_id, steps }), &inserted);
         (base.patch_bytes + patch.len() < whole_bytes).then_some(patch)
     }
@@ -116,7 +126,11 @@ impl ExtractLayer {
     pub(super) fn decode(bytes: &[u8], revision: u16) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let (header, dependencies, patch, is_compressed): (ExtractHeader, _, _, bool) = decoder.decode().ok()?;
-        let body = bytes.get(decoder.position()..).filter(|_| header.revision == revision)?;
+        if header.revision != revision {
+            return None;
+        }
+
+        let body = bytes.get(decoder.position()..)?;
         let body = if is_compressed { lz4_flex::block::decompress_size_prepended(body).ok()? } else { body.to_vec() };
         Some(Self { header, patch, rows: EncodedRows { bytes: body, dependencies }, stored_bytes: bytes.len() })
     }

@@ -47,31 +47,39 @@ impl SourceGrouper {
         Self { catalog: access.catalog.clone(), same_values: HashMap::new() }
     }
 
-    /// Groups objects. The result does not depend on their order.
+    /// Assigns each object to an independent source: that of its creator, or of an earlier object that it copies.
+    ///
+    /// The result does not depend on the order of the objects.
     pub fn group(&mut self, objects: &[&ObjectSource]) -> SourceGroups {
         if !ObjectSource::have_several_creators(objects.iter().copied()) {
-            return SourceGroups {
-                reporters: objects.iter().map(|it| Some(Reporter { source: 0, hub: it.hub? })).collect(),
-            };
+            let reporters = objects.iter().map(|object| Some(Reporter { source: 0, hub: object.hub? }));
+            return SourceGroups { reporters: reporters.collect() };
         }
-        let mut named = Vec::from_iter(objects.iter().copied().enumerate().filter(|(_, it)| it.hub.is_some()));
-        named.sort_unstable_by_key(|(_, it)| (it.precedence, it.object.uuid));
+
+        // Anonymous objects get no source. The others are taken earliest first, so that originals precede their copies.
+        let mut named = Vec::from_iter(objects.iter().copied().enumerate().filter(|(_, object)| object.hub.is_some()));
+        named.sort_unstable_by_key(|(_, object)| (object.precedence, object.object.uuid));
+
         let mut reporters = vec![None; objects.len()];
-        let mut creators = BTreeMap::<u64, usize>::new();
+        let mut source_by_creator = BTreeMap::<u64, usize>::new();
         let mut earlier = Vec::<(&ObjectSource, usize)>::new();
-        let mut sources = 0;
+        let mut source_count = 0;
         for (position, object) in named {
-            let known = object.creator.iter().find_map(|key| creators.get(key).copied());
-            let copied =
-                || (sources < CHECKED_SOURCES_MAX).then(|| self.source_of_original(object, &earlier)).flatten();
-            let source = match known.or_else(copied) {
+            let mut known_source = object.creator.iter().find_map(|key| source_by_creator.get(key).copied());
+            if known_source.is_none() && source_count < CHECKED_SOURCES_MAX {
+                known_source = self.source_of_original(object, &earlier);
+            }
+
+            let source = match known_source {
                 Some(source) => source,
                 None => {
-                    creators.extend(object.creator.map(|key| (key, sources)));
-                    sources += 1;
-                    sources - 1
+                    // Neither a known creator nor a copy, so this is a new source.
+                    source_by_creator.extend(object.creator.map(|key| (key, source_count)));
+                    source_count += 1;
+                    source_count - 1
                 }
             };
+
             earlier.push((object, source));
             if let (Some(reporter), Some(hub)) = (reporters.get_mut(position), object.hub) {
                 *reporter = Some(Reporter { source, hub });

@@ -39,13 +39,16 @@ impl AccessService {
     pub fn sources_of_records(&self, records: Vec<ObjectRecord>) -> Result<SourceGroups, StoreError> {
         let mut objects = Vec::new();
         for handle in records.into_iter().map(ObjectHandle::from) {
-            objects.extend(self.profile(&handle)?.map(|it| VisibleObject { handle, grant: ReadGrant::everything(it) }));
+            objects.extend(
+                self.profile(&handle)?.map(|profile| VisibleObject { handle, grant: ReadGrant::everything(profile) }),
+            );
         }
         self.group(&objects)
     }
 
     fn group(&self, objects: &[VisibleObject]) -> Result<SourceGroups, StoreError> {
-        let unopened = |it: &VisibleObject| Arc::new(ObjectSource::new(&it.handle, &it.grant, None::<u8>));
+        let unopened =
+            |visible: &VisibleObject| Arc::new(ObjectSource::new(&visible.handle, &visible.grant, None::<u8>));
         let mut sources = Vec::from_iter(objects.iter().map(unopened));
         if ObjectSource::have_several_creators(sources.iter().map(|source| &**source)) {
             for (object, source) in objects.iter().zip(&mut sources) {
@@ -62,10 +65,12 @@ impl AccessService {
         if let Some(known) = grant.memo() {
             return Ok(Some(known));
         }
+
         let Some(whole) = self.verified(handle)? else { return Ok(None) };
         let schema = self.schema_of(&whole);
         let Some(view) = grant.redact(whole, schema) else { return Ok(None) };
         let source = Arc::new(ObjectSource::of_indicators(handle, grant, indicators(schema, &view)));
+
         // A small object that was read in a batch is not in the cache, and is cheap to read again.
         if self.cache.get(handle).is_some_and(|cached| Arc::ptr_eq(&cached, &grant.profile)) {
             grant.add_memo(source.clone());

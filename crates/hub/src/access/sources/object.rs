@@ -63,8 +63,12 @@ impl ObjectSource {
     }
 
     /// Describes a visible object by its indicators.
-    pub fn of_indicators(handle: &ObjectHandle, grant: &ReadGrant, all: impl Iterator<Item = Indicator>) -> Self {
-        let values = all.filter(|it| it.type_name != "link").flat_map(|indicator| indicator.observables);
+    pub fn of_indicators(
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        indicators: impl Iterator<Item = Indicator>,
+    ) -> Self {
+        let values = indicators.filter(|entry| entry.type_name != "link").flat_map(|indicator| indicator.observables);
         // Lists leave out file names and ports, and unrelated reports name the same vulnerabilities.
         let compared = values.filter_map(|value| match value {
             Observable::Service(host, _) => Some(Observable::from(host)),
@@ -106,8 +110,12 @@ fn creator(grant: &ReadGrant) -> [Option<String>; 2] {
         Some(authorship) => authorship.creator_classes.iter().all(|class| grant.shows_attribution(*class)),
         None => grant.shows_all(),
     };
+    if !is_shown {
+        return [None, None];
+    }
+
     [summary.source.as_deref(), Some(summary.source_name.as_str())].map(|text| {
-        let text = text.filter(|_| is_shown)?.trim().to_lowercase();
+        let text = text?.trim().to_lowercase();
         (!text.is_empty() && text != DEFAULT_NAME).then_some(text)
     })
 }

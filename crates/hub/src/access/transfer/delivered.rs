@@ -45,12 +45,14 @@ pub struct DeliveredVersions {
 
 impl TransferDisclosure {
     pub(super) fn of(handle: &ObjectHandle, grant: &ReadGrant) -> Self {
-        let bit = |duty: &Obligation| 1_u32 << (*duty as u32);
-        let shown = grant.profile.summary.classes.iter().zip(&grant.verdict).filter_map(|(class, duties)| {
-            Some((short(domain::NATIVE.digest(&[&class.to_bytes()])), duties.as_ref()?.iter().map(bit).sum::<u32>()))
-        });
-        let mut classes = Vec::from_iter(shown);
+        let mut classes = Vec::new();
+        for (class, obligations) in grant.profile.summary.classes.iter().zip(&grant.verdict) {
+            let Some(obligations) = obligations else { continue };
+            let bits = obligations.iter().map(|obligation: &Obligation| 1_u32 << (*obligation as u32)).sum::<u32>();
+            classes.push((short(domain::NATIVE.digest(&[&class.to_bytes()])), bits));
+        }
         classes.sort_unstable();
+
         Self {
             version: handle.object.version,
             classes,
@@ -67,12 +69,12 @@ impl TransferDisclosure {
 
     /// Whether this disclosure may omit data that `earlier`, a disclosure of the same version, included.
     pub(super) fn is_narrower_than(&self, earlier: &Self) -> bool {
-        let stays = |(class, before): &(u64, u32)| {
+        let is_still_shown = |(class, before): &(u64, u32)| {
             let position = self.classes.binary_search_by_key(class, |(class, _)| *class).ok();
             position.and_then(|at| self.classes.get(at)).is_some_and(|(_, now)| now & !before == 0)
         };
         let has_other_victims = self.victims.is_some() && self.victims != earlier.victims;
-        has_other_victims || self.units < earlier.units || !earlier.classes.iter().all(stays)
+        has_other_victims || self.units < earlier.units || !earlier.classes.iter().all(is_still_shown)
     }
 }
 

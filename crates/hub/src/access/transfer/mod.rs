@@ -58,18 +58,20 @@ impl<'a> Reader<'a> {
 impl TransferReader<'_> {
     /// Compares an object with what has already been delivered.
     pub fn examine(&self, uuid: &ObjectUuid, delivered: &DeliveredVersions) -> Result<TransferAssessment, StoreError> {
-        let mut examined = TransferAssessment::default();
+        let mut assessment = TransferAssessment::default();
         let mut is_hidden = false;
         if let Some(handle) = self.reader.current(uuid)? {
             let (visibility, again_at) = self.decide(&handle)?;
-            (is_hidden, examined.again_at) = (matches!(visibility, Visibility::Hidden), again_at);
+            is_hidden = matches!(visibility, Visibility::Hidden);
+            assessment.again_at = again_at;
             if let Some(grant) = visibility.grant() {
                 let disclosure = TransferDisclosure::of(&handle, &grant);
-                examined.offer = Some(TransferOffer { handle, disclosure, grant });
+                assessment.offer = Some(TransferOffer { handle, disclosure, grant });
             }
         }
-        examined.withdrawals = self.retractions(uuid, delivered, examined.offer.as_ref(), is_hidden)?;
-        Ok(examined)
+
+        assessment.withdrawals = self.retractions(uuid, delivered, assessment.offer.as_ref(), is_hidden)?;
+        Ok(assessment)
     }
 
     /// A digest of all inputs to transfer decisions, except the object and the time.
@@ -98,13 +100,15 @@ impl TransferReader<'_> {
             return Ok((Visibility::Hidden, None));
         }
         let Some(profile) = access.uncached_profile(handle)? else { return Ok((Visibility::Unreadable, None)) };
+
         let now = access.log.now();
-        let turns = profile.summary.classes.iter().flat_map(|class| [class.not_before, class.destroy_by]).flatten();
-        let turn = turns.filter(|time| *time > now).min();
+        let deadlines = profile.summary.classes.iter().flat_map(|class| [class.not_before, class.destroy_by]).flatten();
+        let next_deadline = deadlines.filter(|time| *time > now).min();
+
         let visibility = self.reader.decide(handle, profile, None)?;
         let is_whole = matches!(&visibility, Visibility::Visible(grant) if grant.shows_all());
         let may_widen = !is_whole && self.is_volatile() && now.0.saturating_sub(handle.stored.0) < YOUNG_S;
-        Ok((visibility, turn.into_iter().chain(may_widen.then(|| self.retry_at(handle))).min()))
+        Ok((visibility, next_deadline.into_iter().chain(may_widen.then(|| self.retry_at(handle))).min()))
     }
 
     /// Whether the object's format may be transferred across this boundary. Unknown formats may not.

@@ -31,34 +31,54 @@ impl TransferReader<'_> {
         if delivered.is_empty() {
             return Ok(Vec::new());
         }
+
         let records = self.reader.access.log.store.catalog.object_records(uuid)?;
+
+        // Only the highest version of each class is reported.
         let mut newest = BTreeMap::<Class, ObjectVersion>::new();
-        let mut note = |version: ObjectVersion, class: Class| {
+        let mut retract = |version: ObjectVersion, class: Class| {
             newest.entry(class).and_modify(|known| *known = version.max(*known)).or_insert(version);
         };
+
+        // First, the delivered versions that this hub no longer serves.
         let last_pruned = self.reader.last_pruned(uuid)?;
-        let is_gone = |record: &&ObjectRecord| record.standing == ObjectStatus::Withdrawn;
-        for record in records.iter().filter(is_gone).filter(|record| delivered.includes(record.object.version)) {
-            let ObjectRef { version, log, index, .. } = record.object;
-            if Some(version) > last_pruned || WithdrawalCase::get(&self.reader.access.log.store, &log, index)?.is_some()
-            {
-                // A supersession can arrive before the version that shows how much the receiver loses.
-                let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all());
-                let is_restricted = is_withheld_now
-                    && delivered.newest() == Some(version)
-                    && superseded::is_hidden(&self.reader.access.log.store, record)?;
-                note(version, if is_restricted { STRICTER } else { self.class_of(record)? });
-            } else if offer.is_none() && delivered.live.as_ref().is_some_and(|sent| sent.version == version) {
-                // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
-                note(version, if is_hidden { STRICTER } else { HIDDEN });
+        for record in &records {
+            let version = record.object.version;
+            if record.standing != ObjectStatus::Withdrawn || !delivered.includes(version) {
+                continue;
             }
+
+            if self.is_only_pruned(record, last_pruned)? {
+                // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
+                let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
+                if offer.is_none() && is_live_at_receiver {
+                    retract(version, if is_hidden { STRICTER } else { HIDDEN });
+                }
+                continue;
+            }
+
+            // A supersession can arrive before the version that shows how much the receiver loses.
+            let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all());
+            let is_restricted = is_withheld_now
+                && delivered.newest() == Some(version)
+                && superseded::is_hidden(&self.reader.access.log.store, record)?;
+            retract(version, if is_restricted { STRICTER } else { self.class_of(record)? });
         }
+
+        // Then the last delivered version, if the receiver may no longer have all that it got.
         if let Some(sent) = &delivered.live
             && let Some(class) = self.retraction_class(sent, &records, offer, is_hidden)?
         {
-            note(sent.version, class);
+            retract(sent.version, class);
         }
+
         Ok(newest.into_iter().map(|(class, version)| (version, class)).collect())
+    }
+
+    /// Whether a version was destroyed as an outdated edition of a feed, and not also withdrawn by its owner.
+    fn is_only_pruned(&self, record: &ObjectRecord, last_pruned: Option<ObjectVersion>) -> Result<bool, StoreError> {
+        let ObjectRef { version, log, index, .. } = record.object;
+        Ok(Some(version) <= last_pruned && WithdrawalCase::get(&self.reader.access.log.store, &log, index)?.is_none())
     }
 
     /// The class of the owner's withdrawal or, if there is none, the class that reflects why this hub destroyed its copy.
@@ -83,15 +103,18 @@ impl TransferReader<'_> {
         offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Option<Class>, StoreError> {
+        // Find this hub's most complete copy of the version that was sent.
         let copies = records.iter().filter(|record| record.object.version == sent.version && !record.is_content_lost());
         if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
             return Ok(None);
         }
-        let served = copies.clone().filter(|it| matches!(it.standing, ObjectStatus::Own | ObjectStatus::Admitted));
+        let served = copies.clone().filter(|copy| matches!(copy.standing, ObjectStatus::Own | ObjectStatus::Admitted));
         let Some(record) = served.max_by_key(|record| (record.units, record.object.index)) else {
             // A copy that exists but is not served belongs to a log that has forked.
             return Ok((copies.count() > 0).then_some(HIDDEN));
         };
+
+        // Decide what would be sent of that version today.
         let handle = ObjectHandle::from(record.clone());
         let grant = match offer.filter(|offer| offer.handle.object == handle.object) {
             Some(offer) => offer.grant.clone(),
@@ -101,21 +124,27 @@ impl TransferReader<'_> {
                 Visibility::Unreadable => return Ok(None),
             },
         };
-        let now = TransferDisclosure::of(&handle, &grant);
-        if now.redaction.is_some() && now.redaction != sent.redaction {
+        let disclosure = TransferDisclosure::of(&handle, &grant);
+
+        // A part of it has been erased here since.
+        if disclosure.redaction.is_some() && disclosure.redaction != sent.redaction {
             return Ok(Some(Class::PersonalData));
         }
+
+        // The current version is hidden, or withholds a field that the receiver has.
         let later = offer.filter(|offer| offer.handle.object.version > sent.version);
-        if is_hidden || later.map_or(Ok(false), |later| self.withholds_more(later, &handle, &grant))? {
+        if is_hidden {
             return Ok(Some(STRICTER));
         }
+        if let Some(later) = later
+            && self.withholds_more(later, &handle, &grant)?
+        {
+            return Ok(Some(STRICTER));
+        }
+
         // If a later version was withdrawn or lost, the receiver must not fall back to this one.
-        let is_ended = |record: &ObjectRecord| {
-            (record.standing == ObjectStatus::Withdrawn || record.is_content_lost())
-                && record.object.version > sent.version
-        };
-        let is_replaced = offer.is_none() && records.iter().any(is_ended);
-        Ok((is_replaced || now.is_narrower_than(sent)).then_some(HIDDEN))
+        let is_replaced = offer.is_none() && has_removed_successor(records, sent.version);
+        Ok((is_replaced || disclosure.is_narrower_than(sent)).then_some(HIDDEN))
     }
 
     /// Whether a later version still has a field that an earlier one showed, and withholds it.
@@ -128,6 +157,7 @@ impl TransferReader<'_> {
         if later.grant.shows_all() {
             return Ok(false);
         }
+
         // One version at a time, since either may be large.
         let hasher = RandomState::new();
         let mut withheld = HashSet::new();
@@ -136,6 +166,7 @@ impl TransferReader<'_> {
             let fields = if is_shown { &mut shown } else { &mut withheld };
             fields.insert(field);
         })?;
+
         let mut is_narrower = false;
         self.visit_fields(earlier, grant, &hasher, |field, was_shown| {
             is_narrower |= was_shown && withheld.contains(&field) && !shown.contains(&field);
@@ -153,16 +184,22 @@ impl TransferReader<'_> {
         mut visit: impl FnMut(u64, bool),
     ) -> Result<(), StoreError> {
         let Some(whole) = self.reader.access.verified(handle)? else { return Ok(()) };
-        grant.with_filter(&whole, self.reader.access.schema_of(&whole), |stays| {
+        grant.with_filter(&whole, self.reader.access.schema_of(&whole), |is_field_visible| {
             for (number, unit) in whole.units().iter().enumerate() {
                 let is_named = unit.uuid.is_some() || unit.kind == UnitKind::Container;
                 let values = (!is_named).then(|| Vec::from_iter(unit.attributes.iter().map(|field| &field.value)));
                 let identity = hasher.hash_one((unit.uuid, values));
                 for field in &unit.attributes {
-                    visit(hasher.hash_one((identity, &field.value)), stays(number, &unit, field));
+                    visit(hasher.hash_one((identity, &field.value)), is_field_visible(number, &unit, field));
                 }
             }
         });
         Ok(())
     }
+}
+
+/// Whether any version after this one was withdrawn or lost.
+fn has_removed_successor(records: &[ObjectRecord], version: ObjectVersion) -> bool {
+    let mut later = records.iter().filter(|record| record.object.version > version);
+    later.any(|record| record.standing == ObjectStatus::Withdrawn || record.is_content_lost())
 }

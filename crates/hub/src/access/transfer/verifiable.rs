@@ -64,25 +64,32 @@ impl TransferReader<'_> {
         }
     }
 
+    /// Reads an offered version, redacts it under its grant, and attaches the proof of its origin.
     fn try_open(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoredViewError> {
         let access = self.reader.access;
         let TransferOffer { handle, grant, .. } = offer;
         let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
             return Ok(OpenOfferOutcome::Unreadable);
         };
-        let (share, mut rest) = stored_view::split(stored)?;
-        let mut payload = Vec::new();
+        let (share, mut stream) = stored_view::split(stored)?;
+
         // A bridge never forwards imported objects, which prevents loops.
         if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
             return Ok(OpenOfferOutcome::Withheld);
         }
-        rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
+
+        let mut payload = Vec::new();
+        stream.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
+
+        // Remove what the receiver may not have. The marking becomes that of the remaining units.
         let mut marking = share.marking.clone();
         if !grant.shows_all() || Some(marking.tlp) > self.boundary.ceiling() {
             let Some(whole) = access.verified(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
             let Some(cut) = self.cut(whole, payload, grant) else { return Ok(OpenOfferOutcome::Withheld) };
             (payload, marking) = cut;
         }
+
+        // Another hub's object travels with the log record in which that hub published it.
         let mut publication = None;
         if handle.origin != access.log.me {
             let Some((tlp, found)) = self.publication(&share, &marking)? else {
@@ -94,6 +101,8 @@ impl TransferReader<'_> {
             }
             publication = Some(found);
         }
+
+        // Build a new share, because the stored one may have a stricter marking and list the object's parents.
         let PublishShare { suite, uuid, version, object_root, padded_count, media_type, origin_proof, .. } = share;
         let object = PublishedObject { uuid, version, object_root, padded_count, media_type };
         let mut share = PublishShare::new(suite, object, marking);
@@ -119,21 +128,27 @@ impl TransferReader<'_> {
         let schema = access.schema_of(&whole);
         let payload = match grant.shows_all() {
             true => payload,
-            false => grant.with_filter(&whole, schema, |stays| redact(&whole, payload, stays))??,
+            false => {
+                grant.with_filter(&whole, schema, |is_field_visible| redact(&whole, payload, is_field_visible))??
+            }
         };
-        let cut = verify(&payload, whole.share()).ok()?;
+        let redacted = verify(&payload, whole.share()).ok()?;
+
         // Cross-check the payload against an ordinary read. The unit order is preserved only if the source was already redacted.
         let was_full = whole.is_full();
-        let shown = grant.redact(whole, schema)?;
+        let ordinary_read = grant.redact(whole, schema)?;
         let size = |view: &VerifiedView| (view.units().len(), view.units().values());
-        let is_exact = if was_full { size(&cut) == size(&shown) } else { cut.units() == shown.units() };
-        let has_container = cut.units().of_kind(UnitKind::Container).next().is_some();
-        if !is_exact || !has_container || access.formats().check(&cut).is_err() {
-            let object = cut.share().uuid.hyphenated();
+        let is_exact =
+            if was_full { size(&redacted) == size(&ordinary_read) } else { redacted.units() == ordinary_read.units() };
+
+        let has_container = redacted.units().of_kind(UnitKind::Container).next().is_some();
+        if !is_exact || !has_container || access.formats().check(&redacted).is_err() {
+            let object = redacted.share().uuid.hyphenated();
             tracing::warn!(%object, "object not transferred: its transferable parts do not form a valid document");
             return None;
         }
-        let marking = cut.units().markings().cloned().reduce(|all, marking| all.merge(&marking))?;
+
+        let marking = redacted.units().markings().cloned().reduce(|all, marking| all.merge(&marking))?;
         Some((payload, marking))
     }
 
@@ -144,7 +159,9 @@ impl TransferReader<'_> {
         marking: &Marking,
     ) -> Result<Option<(Tlp, OriginPublication)>, StoreError> {
         let store = &self.reader.access.log.store;
-        let mut found = Vec::new();
+
+        // A version can be logged several times, with a different view and marking for each audience.
+        let mut candidates = Vec::new();
         for record in store.catalog.object_records(&stored.uuid)? {
             let log = record.object.log;
             let index = record.object.index;
@@ -154,11 +171,13 @@ impl TransferReader<'_> {
                 && let Ok(share) = PublishShare::from_bytes(&opening.share)
                 && share.marking.at_least_as_strict_as(marking)
             {
-                found.push((share.marking.tlp, record.units, OriginPublication { log, index, opening }));
+                candidates.push((share.marking.tlp, record.units, OriginPublication { log, index, opening }));
             }
         }
-        let least = found.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
-        Ok(least.map(|(tlp, _, publication)| (tlp, publication)))
+
+        // The proof discloses its marking, so prefer the one that says least about withheld parts.
+        let least_revealing = candidates.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
+        Ok(least_revealing.map(|(tlp, _, publication)| (tlp, publication)))
     }
 
     /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
@@ -170,17 +189,23 @@ impl TransferReader<'_> {
         until: UnixSeconds,
     ) -> Result<Option<TransferDisclosure>, StoreError> {
         let store = &self.reader.access.log.store;
+
+        // The candidates lie between the last known delivery and the current version.
         let mut records = accepted_versions(store, uuid)?;
         let current = records.iter().map(|record| record.object.version).max();
         records.retain(|record| {
             let version = Some(record.object.version);
             record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
         });
+
+        // Try the newest and most complete copy first.
         records.sort_by_key(|record| (record.object.version, record.units));
         for record in records.into_iter().rev() {
             if store.logs.entry(&record.object.log, record.object.index).is_ok_and(|entry| entry.leaf.time > until) {
                 continue;
             }
+
+            // It can only have been delivered if it passes the same checks as a real offer.
             let handle = ObjectHandle::from(record);
             let Some(grant) = self.decide(&handle)?.0.grant() else { continue };
             let offer = TransferOffer { disclosure: TransferDisclosure::of(&handle, &grant), handle, grant };
@@ -193,16 +218,18 @@ impl TransferReader<'_> {
 }
 
 /// Replaces hidden fields, and units without a visible field, with their hashes.
-fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: FieldVisibilityFilter<'_>) -> Option<Vec<u8>> {
+fn redact(whole: &VerifiedView, payload: Vec<u8>, is_field_visible: FieldVisibilityFilter<'_>) -> Option<Vec<u8>> {
     let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
-        Some(field) => stays(number, unit, field),
-        None => unit.attributes.iter().any(|field| stays(number, unit, field)),
+        Some(field) => is_field_visible(number, unit, field),
+        None => unit.attributes.iter().any(|field| is_field_visible(number, unit, field)),
     };
+
     if let (Some(digest), Some(seed)) = (whole.native_digest(), whole.seed()) {
         drop(payload);
         let tree = AttributeTree::from_units(whole.units(), *digest, seed.clone()).ok()?;
         return Some(tree.view_attributes(&keep).ok()?.to_bytes());
     }
+
     // The callback runs once per unit, in order and before the unit's fields.
     let seen = Cell::new(0_usize);
     let numbered = |unit: &Unit, field: Option<&Attribute>| {

@@ -1,0 +1,112 @@
+//! Caches values that are derived from the visible part of an object, for all readers who see the same part.
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+
+use super::cache::Memo;
+use super::decision::ReadGrant;
+use super::handle::ObjectHandle;
+use super::open::AuthorisedView;
+use super::reader::Reader;
+
+/// The attributes of an object whose sightings a principal may see, sorted.
+pub(crate) struct TimedAttributes(Box<[ObjectUuid]>);
+
+impl TimedAttributes {
+    pub(crate) fn contains(&self, attribute: &ObjectUuid) -> bool {
+        self.0.binary_search(attribute).is_ok()
+    }
+}
+
+impl Memo for TimedAttributes {
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.0)
+    }
+}
+
+impl Reader<'_> {
+    /// Computes and caches a value from the visible part of an object, such as its line in a list. `make` should read only
+    /// top-level fields such as the title, because the read is logged only if those are TLP:RED.
+    pub fn derive<T: Memo>(
+        &self,
+        handle: &ObjectHandle,
+        make: impl FnOnce(AuthorisedView) -> Option<T>,
+    ) -> Result<Option<Arc<T>>, StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        self.derive_granted(handle, &grant, || self.access.verified(handle), make)
+    }
+
+    /// [`Self::derive`] for a [draft](super::AccessService::draft), whose whole view `load` supplies.
+    pub fn derive_from_draft<T: Memo>(
+        &self,
+        handle: &ObjectHandle,
+        load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
+        make: impl FnOnce(AuthorisedView) -> Option<T>,
+    ) -> Result<Option<Arc<T>>, StoreError> {
+        // A cached summary is enough, unless the draft's values must be compared with the principal's assets.
+        if let Some(profile) = self.access.cache.get(handle)
+            && self.principal().assets.is_none()
+        {
+            let Some(grant) = self.decide(handle, profile, None)?.grant() else { return Ok(None) };
+            return self.derive_granted(handle, &grant, load, make);
+        }
+
+        let Some(whole) = load()? else { return Ok(None) };
+        let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
+        self.derive_granted(handle, &grant, || Ok(Some(whole)), make)
+    }
+
+    fn derive_granted<T: Memo>(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
+        make: impl FnOnce(AuthorisedView) -> Option<T>,
+    ) -> Result<Option<Arc<T>>, StoreError> {
+        self.record_read_if(grant.shows_red_heading(), handle)?;
+        if let Some(memo) = grant.memo() {
+            return Ok(Some(memo));
+        }
+
+        let Some(unredacted) = load()? else { return Ok(None) };
+        let Some(authorised) = self.authorise(handle, grant.clone(), unredacted) else { return Ok(None) };
+        let Some(value) = make(authorised) else { return Ok(None) };
+        Ok(Some(self.memoise(grant, || value)))
+    }
+
+    /// Whether [`Self::derive`] would find its value in the cache.
+    pub fn is_memoised<T: Memo>(&self, grant: &ReadGrant) -> bool {
+        grant.memo::<T>().is_some()
+    }
+
+    /// The value that [`Self::memoise`] has cached for a grant.
+    pub fn memoised<T: Memo>(&self, grant: &ReadGrant) -> Option<Arc<T>> {
+        grant.memo()
+    }
+
+    /// Caches a computed value for all grants that show the same part of a version.
+    pub fn memoise<T: Memo>(&self, grant: &ReadGrant, make: impl FnOnce() -> T) -> Arc<T> {
+        grant.memo().unwrap_or_else(|| {
+            let memo = Arc::new(make());
+            grant.add_memo(memo.clone());
+            self.access.cache.insert(&grant.profile);
+            memo
+        })
+    }
+
+    /// The attributes whose sighting times the principal may see. `None` if the object is hidden or unreadable.
+    pub(crate) fn timed_attributes(&self, handle: &ObjectHandle) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        if let Some(memo) = grant.memo() {
+            return Ok(Some(memo));
+        }
+
+        let Some(whole) = self.access.verified(handle)? else { return Ok(None) };
+        let mut timed = grant.timed_attributes(&whole, self.access.schema_of(&whole));
+        timed.sort_unstable();
+        Ok(Some(self.memoise(&grant, || TimedAttributes(timed.into()))))
+    }
+}

@@ -1,0 +1,223 @@
+//! The read path: how a stored object reaches a principal. The entry function is [`Reader::open`].
+//!
+//! A principal is an authenticated person or system. An object consists of units, such as attributes and tags, and each unit has
+//! a marking (TLP and other handling rules). See `protocol-spec/06-policy.md`, sections 4 to 6, for decisions and obligations.
+//!
+//! # Steps
+//!
+//! 1. Load the object's profile: its distinct markings, from the catalog's summary.
+//! 2. Decide (`visibility.rs`, `decision.rs`). Each marking must pass the fixed limits of the output and then the policy engine.
+//!    If the principal has assets (its own networks and domains), victims outside them are hidden too. The result is a grant.
+//! 3. Decrypt and verify the stored content.
+//! 4. Apply the grant: drop the hidden units, redact the rest as policy demands, and remove any attachment key.
+//! 5. Write to the access log if the result has a TLP:RED unit.
+//!
+//! # Invariants
+//!
+//! - Only this module can build an [`AuthorisedView`], and only by applying a grant.
+//! - Every read asks the policy engine; the cache holds profiles, not grants. The one exception is an
+//!   [author](Reader::as_author) who reads their own local document.
+//! - The output and the assets can only narrow what policy permits.
+//! - An object that policy hides is not opened, unless its summary is missing and must be computed first.
+//! - If any visible unit must be anonymous, the whole object is.
+//!
+//! # What is refused
+//!
+//! A unit is left out if:
+//!
+//! - policy denies it, or demands a second person's approval;
+//! - it is TLP:RED, and the caller has not [asked for that](Reader::with_red);
+//! - the output may not carry it, such as TLP:RED to a machine, or an exercise in a format that cannot say so;
+//! - it is about a victim outside the principal's assets.
+//!
+//! The whole object is refused if:
+//!
+//! - its top-level unit is left out, or its origin is not in the roster;
+//! - it has an internal format, such as a partner's roster, that the reader was not made for;
+//! - it is raw telemetry for another organisation or an AI assistant, and names no victim within the principal's assets;
+//! - it is erased or damaged, or has a marking that its summary lacks.
+//!
+//! Each of these yields `None`, as an absent or withdrawn object does in [`Reader::get`], so the result does not tell whether the
+//! object exists. If the access log cannot be written, the read fails and returns no content.
+
+use cresset_interop::attachment::without_key;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+
+use super::decision::{ReadGrant, Visibility};
+use super::handle::ObjectHandle;
+use super::reader::Reader;
+use crate::catalog::{SearchTerm, is_in_beginning};
+
+/// What a principal may see of an object, with all redaction obligations applied. Only a [`Reader`] makes one.
+pub struct AuthorisedView {
+    handle: ObjectHandle,
+    grant: ReadGrant,
+    view: VerifiedView,
+    is_partial: bool,
+}
+
+impl AuthorisedView {
+    /// The object version.
+    pub fn handle(&self) -> &ObjectHandle {
+        &self.handle
+    }
+
+    /// The grant under which the view was created.
+    pub fn grant(&self) -> &ReadGrant {
+        &self.grant
+    }
+
+    /// The visible units.
+    pub fn view(&self) -> &VerifiedView {
+        &self.view
+    }
+
+    /// Whether elements were left out because the caller does not need them, as by [`Reader::open_matching`].
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    /// Cuts the view down to its beginning.
+    pub(super) fn into_beginning(self, schema: &dyn Schema) -> Self {
+        let view = self.view.only(|position, unit, _| is_in_beginning(schema, position, unit));
+        Self { view, is_partial: true, ..self }
+    }
+
+    /// The visible units, by value.
+    pub fn into_view(self) -> VerifiedView {
+        self.view
+    }
+}
+
+impl Reader<'_> {
+    /// Opens the current version of an object, and returns the part that the principal may see.
+    ///
+    /// Returns `None` if the object is hidden, erased or damaged. Fails if the store does, including when a read of
+    /// TLP:RED cannot be logged.
+    pub fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        // 1. Load the object's markings from its summary.
+        let Some(profile) = self.access.profile(handle)? else { return Ok(None) };
+
+        // 2. Decide which markings this principal may see on this output, and with which redactions.
+        let grant = match self.decide(handle, profile, None)? {
+            Visibility::Visible(grant) => grant,
+            Visibility::Hidden | Visibility::Unreadable => return Ok(None),
+        };
+
+        // 3. Decrypt and verify the stored content.
+        let Some(unredacted) = self.access.verified(handle)? else { return Ok(None) };
+
+        // 4. Remove everything that the grant does not show, and any attachment key.
+        let Some(authorised) = self.authorise(handle, grant, unredacted) else { return Ok(None) };
+
+        // 5. Log a read of TLP:RED before the caller gets the content.
+        self.record_read_if_red(&authorised)?;
+        Ok(Some(authorised))
+    }
+
+    /// The current version of an object; `None` if it is absent, withdrawn or hidden.
+    pub fn get(&self, id: &ObjectUuid) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(handle) = self.current(id)? else { return Ok(None) };
+        self.open(&handle)
+    }
+
+    /// Like [`Self::open`], but may leave out the elements that have none of the terms, as
+    /// [`Catalog::open_matching`](crate::catalog::Catalog::open_matching) does. The rest is shown as in the whole view.
+    ///
+    /// A hidden unit can be the reason why an element is included, so serve only what matches in the returned view.
+    pub fn open_matching(
+        &self,
+        handle: &ObjectHandle,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(authorised) = self.open_granted_matching(handle, grant, any_of)? else { return Ok(None) };
+
+        if authorised.is_partial {
+            // That a value is absent says something about the units that were left out, too.
+            self.record_read_if(authorised.grant.strictest_tlp() == Tlp::Red, handle)?;
+        } else {
+            self.record_read_if_red(&authorised)?;
+        }
+        Ok(Some(authorised))
+    }
+
+    /// Like [`Self::open`], but bypasses the cache. For exports that read every object once.
+    pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.superseded_grant(handle)? else { return Ok(None) };
+        let Some(authorised) = self.open_granted(handle, grant)? else { return Ok(None) };
+        self.record_read_if_red(&authorised)?;
+        Ok(Some(authorised))
+    }
+
+    /// Opens a stored version without logging the read.
+    pub(super) fn open_granted(
+        &self,
+        handle: &ObjectHandle,
+        grant: ReadGrant,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        Ok(self.access.verified(handle)?.and_then(|whole| self.authorise(handle, grant, whole)))
+    }
+
+    /// [`Self::open_matching`] without logging the read.
+    pub(super) fn open_granted_matching(
+        &self,
+        handle: &ObjectHandle,
+        grant: ReadGrant,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        // The asset filter compares each text with the victims of all elements.
+        let record = match handle.record.as_deref() {
+            Some(record) if grant.narrowing_digest().is_none() => record,
+            _ => return self.open_granted(handle, grant),
+        };
+
+        let Some(part) = self.access.catalog.open_matching(record, any_of)? else { return Ok(None) };
+        let is_partial = part.positions.is_some();
+        Ok(self.authorise(handle, grant, part.view).map(|authorised| AuthorisedView { is_partial, ..authorised }))
+    }
+
+    /// Opens the [beginning](crate::catalog::Catalog::open_beginning) of a large version without logging the read. `None` if
+    /// anything is hidden, since the first stored units are then not the first visible ones.
+    pub(super) fn open_granted_beginning(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        if !grant.shows_all() {
+            return Ok(None);
+        }
+
+        let Some(record) = handle.record.as_deref() else { return Ok(None) };
+        let Some(view) = self.access.catalog.open_beginning(record)? else { return Ok(None) };
+        Ok(self
+            .authorise(handle, grant.clone(), view)
+            .map(|authorised| AuthorisedView { is_partial: true, ..authorised }))
+    }
+
+    /// Redacts a view and removes any attachment key. Every view returned to a principal is built here.
+    pub(super) fn authorise(
+        &self,
+        handle: &ObjectHandle,
+        grant: ReadGrant,
+        whole: VerifiedView,
+    ) -> Option<AuthorisedView> {
+        let schema = self.access.schema_of(&whole);
+        Some(AuthorisedView {
+            handle: handle.clone(),
+            view: without_key(grant.redact(whole, schema)?),
+            grant,
+            is_partial: false,
+        })
+    }
+
+    /// Writes a read to the access log if any unit of the view is TLP:RED.
+    pub(super) fn record_read_if_red(&self, authorised: &AuthorisedView) -> Result<(), StoreError> {
+        let is_red = authorised.view.units().markings().any(|marking| marking.tlp == Tlp::Red);
+        self.record_read_if(is_red, &authorised.handle)
+    }
+}

@@ -1,0 +1,105 @@
+//! Decides whether a principal sees an object: by policy first, then by the principal's assets.
+
+use std::sync::Arc;
+
+use cresset_protocol::object::cti::ObjectKind;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+
+use super::cache::ObjectProfile;
+use super::decision::{ReadGrant, Visibility};
+use super::handle::ObjectHandle;
+use super::narrowing::VictimIndex;
+use super::reader::Reader;
+
+impl Reader<'_> {
+    /// Whether the principal sees the current version of an object, by its summary.
+    pub fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
+        let Some(profile) = self.access.profile(handle)? else { return Ok(Visibility::Unreadable) };
+        self.decide(handle, profile, None)
+    }
+
+    /// Evaluates policy, then filters by the principal's assets. `draft` is the unredacted view of a version that is not stored.
+    pub(super) fn decide(
+        &self,
+        handle: &ObjectHandle,
+        profile: Arc<ObjectProfile>,
+        draft: Option<&VerifiedView>,
+    ) -> Result<Visibility, StoreError> {
+        // A handle from the change feed may refer to an internal object, such as a partner's roster. Hide those.
+        if handle.record.as_deref().is_some_and(|record| !self.covers(record) && self.is_internal(record)) {
+            return Ok(Visibility::Hidden);
+        }
+
+        // Authors see their own local document whole, so that they can correct a label that hides it from them.
+        if self.is_author && !self.decider.output.is_assistant() && handle.origin == self.access.log.me {
+            return Ok(Visibility::Visible(ReadGrant::everything(profile)));
+        }
+
+        let Some(grant) = self.decider.grant(handle, profile) else { return Ok(Visibility::Hidden) };
+        if self.ignores_assets {
+            return Ok(Visibility::Visible(grant));
+        }
+        self.apply_asset_filter(handle, grant, draft)
+    }
+
+    /// Narrows policy's grant to the victims within the principal's assets, which are its own networks and domains.
+    fn apply_asset_filter(
+        &self,
+        handle: &ObjectHandle,
+        grant: ReadGrant,
+        draft: Option<&VerifiedView>,
+    ) -> Result<Visibility, StoreError> {
+        // Other organisations and assistants get raw telemetry only if it concerns their assets.
+        let needs_own_victim =
+            grant.kind() == ObjectKind::Telemetry && !self.output().admits_all_telemetry(&self.decider.client);
+
+        let assets = match self.principal().assets.as_deref() {
+            Some(assets) if grant.may_show_victims() => assets,
+            // Telemetry that cannot be matched against assets, such as a packet capture, is treated as outside them.
+            _ if needs_own_victim => return Ok(Visibility::Hidden),
+            _ => return Ok(Visibility::Visible(grant)),
+        };
+
+        let Some(victims) = self.victims(handle, &grant, draft)? else { return Ok(Visibility::Unreadable) };
+        if needs_own_victim && !victims.any_inside(assets) {
+            return Ok(Visibility::Hidden);
+        }
+
+        match grant.within(victims, assets) {
+            Some(narrowed) => Ok(Visibility::Visible(narrowed)),
+            None => Ok(Visibility::Hidden),
+        }
+    }
+
+    /// The victims that a grant shows, from the cache or else by opening the object. `None` if it is unreadable.
+    fn victims(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        draft: Option<&VerifiedView>,
+    ) -> Result<Option<Arc<VictimIndex>>, StoreError> {
+        if let Some(victims) = grant.memo() {
+            return Ok(Some(victims));
+        }
+
+        let stored = if handle.is_draft() { None } else { self.access.verified(handle)? };
+        let Some(unredacted) = draft.or(stored.as_ref()) else { return Ok(None) };
+        let Some(victims) = grant.victims(unredacted, self.access.schema_of(unredacted)) else { return Ok(None) };
+
+        let victims = Arc::new(victims);
+        grant.add_memo(victims.clone());
+        // Reinsert to update the cache weight, but never replace the current version's profile with a superseded one.
+        if self.access.cache.get(handle).is_some_and(|cached| Arc::ptr_eq(&cached, &grant.profile)) {
+            self.access.cache.insert(&grant.profile);
+        }
+        Ok(Some(victims))
+    }
+
+    /// Whether the origin of an object is a member of every sharing group that the object names.
+    pub fn is_from_group_member(&self, handle: &ObjectHandle, grant: &ReadGrant) -> bool {
+        let snapshot = self.access.log.membership.snapshot();
+        let mut named = grant.profile.summary.classes.iter().flat_map(|class| class.groups.iter().flatten());
+        named.all(|id| snapshot.groups.get(id).is_some_and(|group| group.members.contains(&handle.origin)))
+    }
+}
