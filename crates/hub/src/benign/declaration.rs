@@ -79,6 +79,7 @@ pub(super) fn read_changed(
     let mut declarations = SiteDeclarations::new();
     let mut has_new = false;
     for (origin, record) in newest_records(catalog, membership)? {
+        // A declaration whose record is unchanged need not be opened again.
         if let Some(same) = known.get(&origin).filter(|known| known.record == record) {
             declarations.insert(origin, same.clone());
         } else if let Some(hub) = membership.roster.hub(&origin)
@@ -91,7 +92,9 @@ pub(super) fn read_changed(
             has_new = true;
         }
     }
-    Ok((has_new || declarations.len() != known.len()).then_some(declarations))
+
+    let has_changed = has_new || declarations.len() != known.len();
+    Ok(has_changed.then_some(declarations))
 }
 
 fn newest_records(
@@ -103,6 +106,7 @@ fn newest_records(
         uuids: with_prefix([0; 16])..=with_prefix([u8::MAX; 16]),
         ..CatalogQuery::default()
     };
+
     let mut newest = BTreeMap::<HubId, ObjectRecord>::new();
     for record in catalog.store.catalog.scan(query)? {
         let record = record?;

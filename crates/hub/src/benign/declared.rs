@@ -93,8 +93,13 @@ impl BenignValueService {
     }
 
     /// Refuses some sites of a hub, or all if `sites` is empty. It blocks.
-    pub fn refuse_sites(&self, hub: &HubId, sites: &[String], terms: &BenignEntryOptions) -> Result<(), ServiceError> {
-        let entry = |key| terms.entry(BenignEntryKind::Refused, key, self.log.now().0);
+    pub fn refuse_sites(
+        &self,
+        hub: &HubId,
+        sites: &[String],
+        options: &BenignEntryOptions,
+    ) -> Result<(), ServiceError> {
+        let entry = |key| options.entry(BenignEntryKind::Refused, key, self.log.now().0);
         let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
         self.change(None, |stored| stored.put(&entries))
     }
@@ -147,7 +152,9 @@ impl BenignValueService {
 }
 
 impl HubSites {
+    /// Sorts a hub's declared sites into those that this hub keeps out of block lists and those that it does not.
     fn new(hub: &HubEntry, is_active: bool, declaration: Option<&SiteDeclaration>, refusals: Vec<SiteRefusal>) -> Self {
+        // A refusal that names no site covers the whole hub.
         let status = if refusals.iter().any(|refusal| refusal.site.is_none()) {
             DeclarationStatus::Refused
         } else if is_active {
@@ -155,19 +162,30 @@ impl HubSites {
         } else {
             DeclarationStatus::HubInactive
         };
-        let refused = RefusedSites::new(refusals.iter().filter_map(|it| it.site.as_deref()).map(Observable::read));
-        let sites = declaration.into_iter().flat_map(|declaration| &declaration.sites);
-        let (guarded, not_guarded): (Vec<&Observable>, _) =
-            sites.partition(|site| status == DeclarationStatus::Accepted && !refused.overlaps(site));
+
+        let refused =
+            RefusedSites::new(refusals.iter().filter_map(|refusal| refusal.site.as_deref()).map(Observable::read));
+        let mut guarded = Vec::new();
+        let mut not_guarded = Vec::new();
+        if let Some(declaration) = declaration {
+            for site in &declaration.sites {
+                if status == DeclarationStatus::Accepted && !refused.overlaps(site) {
+                    guarded.push(site.to_string());
+                } else {
+                    not_guarded.push(site.to_string());
+                }
+            }
+        }
+
         Self {
             country: hub.country.to_string(),
             hub: hub.domain.clone(),
             status,
-            object: declaration.map(|it| it.record.object.uuid.hyphenated()),
-            stored: declaration.map(|it| it.record.stored.0),
-            guarded: guarded.iter().map(ToString::to_string).collect(),
-            not_guarded: not_guarded.iter().map(ToString::to_string).collect(),
-            invalid: declaration.map_or(0, |it| it.invalid),
+            object: declaration.map(|declaration| declaration.record.object.uuid.hyphenated()),
+            stored: declaration.map(|declaration| declaration.record.stored.0),
+            guarded,
+            not_guarded,
+            invalid: declaration.map_or(0, |declaration| declaration.invalid),
             refusals,
         }
     }

@@ -74,6 +74,7 @@ impl BenignEntryOptions {
         if self.lifetime_s == Some(0) {
             return Err(ServiceError::usage("the entry would expire at once").hint("give a duration such as 90d"));
         }
+
         let expires = self.lifetime_s.map(|seconds| now.saturating_add(seconds));
         let reason = reason.to_owned();
         Ok(BenignEntry { kind, value, reason, by: self.by.clone(), added: now, expires, sha256: None })

@@ -68,7 +68,7 @@ impl BenignValueService {
         policy: &PolicyConfig,
     ) -> Result<Self, StoreError> {
         let internal = policy.internal_networks.iter().chain(&policy.internal_domains);
-        let none: Arc<[String]> = Arc::from([]);
+        let no_names: Arc<[String]> = Arc::from([]);
         let declarations = declaration::read_changed(&catalog, &log.membership.snapshot(), &SiteDeclarations::new())?;
         Ok(Self {
             declarations: RwLock::new(Arc::new(declarations.unwrap_or_default())),
@@ -77,7 +77,7 @@ impl BenignValueService {
             log,
             configured_lists: lists,
             internal: internal.map(|text| Observable::read(text.trim_matches('.'))).collect(),
-            constituents: RwLock::new(Box::new(move || none.clone())),
+            constituents: RwLock::new(Box::new(move || no_names.clone())),
             changing: Mutex::new(()),
             built: Mutex::new(None),
         })
@@ -91,45 +91,60 @@ impl BenignValueService {
 
     /// The current allowlist. The first call after a change rebuilds it, which takes seconds for a million names.
     pub fn guard(&self) -> Arc<Guard> {
-        let mut built = self.built.lock();
+        let mut cache = self.built.lock();
         let now = self.log.now().0;
         let membership = self.log.membership.snapshot();
         let stored = self.stored.read().clone();
         let constituents = (*self.constituents.read())();
         let declarations = self.declarations.read().clone();
-        if let Some(built) = built.as_ref()
-            && now < built.valid_until
-            && Arc::ptr_eq(&built.stored, &stored)
-            && Arc::ptr_eq(&built.declarations, &declarations)
-            && Arc::ptr_eq(&built.membership, &membership)
-            && Arc::ptr_eq(&built.constituents, &constituents)
-        {
-            return built.guard.clone();
-        }
-        let imported = stored.lists_in_force(now).chain(self.configured_lists.shared().iter().cloned());
-        let wanted = WarningLists::from_shared(imported.collect());
-        let is_same = |known: &Arc<IndexedLists>| {
-            known.lists().iter().map(WarningList::digest).eq(wanted.iter().map(WarningList::digest))
-        };
-        let known = built.take().map(|built| built.lists).filter(is_same);
-        let lists = known.unwrap_or_else(|| Arc::new(IndexedLists::new(wanted)));
 
-        let in_force = || stored.entries.iter().filter(|entry| entry.is_in_force(now));
-        let of_kind = |kind: BenignEntryKind| -> Vec<Observable> {
-            in_force().filter(|entry| entry.kind == kind).map(|entry| Observable::read(&entry.value)).collect()
-        };
+        // Each input is replaced as a whole when it changes, so comparing pointers is enough.
+        if let Some(cached) = cache.as_ref()
+            && now < cached.valid_until
+            && Arc::ptr_eq(&cached.stored, &stored)
+            && Arc::ptr_eq(&cached.declarations, &declarations)
+            && Arc::ptr_eq(&cached.membership, &membership)
+            && Arc::ptr_eq(&cached.constituents, &constituents)
+        {
+            return cached.guard.clone();
+        }
+
+        let previous_lists = cache.take().map(|outdated| outdated.lists);
+        let lists = self.index_warning_lists(&stored, previous_lists, now);
+
         let mut values = LocalValues::default();
         values.own.extend(roster_names(&membership).chain(self.internal.iter().cloned()));
         values.constituents.extend(constituents.iter().filter_map(|name| domain_in(name)));
-        values.benign.extend(of_kind(BenignEntryKind::Benign));
-        values.allowed.extend(of_kind(BenignEntryKind::Allowed));
+        values.benign.extend(stored.values_in_force(BenignEntryKind::Benign, now));
+        values.allowed.extend(stored.values_in_force(BenignEntryKind::Allowed, now));
         for hub in self.evaluate(&membership, &declarations, &stored.entries) {
             values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
         }
-        let valid_until = in_force().filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
+
+        // The guard must be rebuilt when the next entry expires.
+        let in_force = stored.entries.iter().filter(|entry| entry.is_in_force(now));
+        let valid_until = in_force.filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
         let guard = Arc::new(Guard::new(lists.clone(), &values));
-        let cached = CachedGuard { guard, lists, stored, declarations, membership, constituents, valid_until };
-        built.insert(cached).guard.clone()
+        let rebuilt = CachedGuard { guard, lists, stored, declarations, membership, constituents, valid_until };
+        cache.insert(rebuilt).guard.clone()
+    }
+
+    /// Indexes the imported and the configured warning lists. That is slow, so `previous` is reused if it has the same lists.
+    fn index_warning_lists(
+        &self,
+        stored: &StoredBenignEntries,
+        previous: Option<Arc<IndexedLists>>,
+        now: u64,
+    ) -> Arc<IndexedLists> {
+        let lists = stored.lists_in_force(now).chain(self.configured_lists.shared().iter().cloned());
+        let wanted = WarningLists::from_shared(lists.collect());
+
+        if let Some(previous) = previous
+            && previous.lists().iter().map(WarningList::digest).eq(wanted.iter().map(WarningList::digest))
+        {
+            return previous;
+        }
+        Arc::new(IndexedLists::new(wanted))
     }
 
     /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::declared_sites`].
@@ -149,11 +164,11 @@ impl BenignValueService {
         &self,
         values: &[String],
         is_allowed: bool,
-        terms: &BenignEntryOptions,
+        options: &BenignEntryOptions,
     ) -> Result<Vec<BenignEntry>, ServiceError> {
         let kind = if is_allowed { BenignEntryKind::Allowed } else { BenignEntryKind::Benign };
         let now = self.log.now().0;
-        let entry = |text: &String| terms.entry(kind, parse_value(text)?.to_string(), now);
+        let entry = |text: &String| options.entry(kind, parse_value(text)?.to_string(), now);
         let entries = values.iter().map(entry).collect::<Result<Vec<BenignEntry>, ServiceError>>()?;
         self.change(None, |stored| stored.put(&entries))?;
         Ok(entries)
@@ -163,15 +178,17 @@ impl BenignValueService {
     pub fn import(
         &self,
         json: Vec<u8>,
-        terms: &BenignEntryOptions,
+        options: &BenignEntryOptions,
     ) -> Result<(BenignEntry, Arc<WarningList>), ServiceError> {
         let list = Arc::new(WarningList::parse(&json).map_err(|error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
             ServiceError::usage(format!("cannot import the list: {error}{cause}"))
         })?);
+
         let sha256 = HEXLOWER.encode(&list.digest());
-        let entry = terms.entry(BenignEntryKind::WarningList, list.name.clone(), self.log.now().0)?;
+        let entry = options.entry(BenignEntryKind::WarningList, list.name.clone(), self.log.now().0)?;
         let entry = BenignEntry { sha256: Some(sha256.clone()), ..entry };
+
         let bytes = json.len();
         self.change(Some((sha256.clone(), json)), |stored| {
             stored.lists.insert(sha256, (list.clone(), bytes));
@@ -222,6 +239,7 @@ impl BenignValueService {
         let mut stored = StoredBenignEntries::clone(&self.stored.read());
         let now = self.log.now().0;
         stored.entries.retain(|entry| entry.is_in_force(now));
+
         change(&mut stored)?;
         stored.write(&self.log.store, file)?;
         *self.stored.write() = Arc::new(stored);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cresset_interop::observable::Observable;
 use cresset_interop::warninglist::WarningList;
 use cresset_protocol::domain::NATIVE;
 use cresset_provenance::{Store, StoreError};
@@ -34,19 +35,23 @@ pub(super) struct StoredBenignEntries {
 }
 
 impl StoredBenignEntries {
-    /// Reads the rows. Lists that `known` has are not parsed again.
+    /// Loads the operators' entries and the imported lists. Lists that `known` has are not parsed again.
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
         // Read the revision first, so that a concurrent change leaves it outdated and is picked up next time.
         let revision = store.cursors.cursor(REVISION)?;
+
+        // A damaged row is logged and skipped, so that the other entries still apply.
         let mut entries = Vec::new();
         for name in [ENTRIES, REFUSALS] {
             let Some(row) = store.cursors.cursor(name)? else { continue };
             match serde_json::from_slice::<Vec<BenignEntry>>(&row) {
-                Ok(read) => entries.extend(read),
+                Ok(row_entries) => entries.extend(row_entries),
                 Err(error) => tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again"),
             }
         }
         entries.sort_by_cached_key(BenignEntry::key);
+
+        // The entry of an imported list names its file by SHA-256.
         let mut lists = BTreeMap::new();
         for entry in &entries {
             let Some(sha256) = &entry.sha256 else { continue };
@@ -61,6 +66,7 @@ impl StoredBenignEntries {
                 tracing::error!(list = entry.value, "cannot read an imported warning list; import it again");
             }
         }
+
         Ok(Self { revision, entries, lists })
     }
 
@@ -71,6 +77,11 @@ impl StoredBenignEntries {
     pub(super) fn lists_in_force(&self, now: u64) -> impl Iterator<Item = Arc<WarningList>> {
         let entries = self.entries.iter().filter(move |entry| entry.is_in_force(now));
         entries.filter_map(|entry| Some(self.lists.get(entry.sha256.as_ref()?)?.0.clone()))
+    }
+
+    pub(super) fn values_in_force(&self, kind: BenignEntryKind, now: u64) -> Vec<Observable> {
+        let entries = self.entries.iter().filter(|entry| entry.is_in_force(now) && entry.kind == kind);
+        entries.map(|entry| Observable::read(&entry.value)).collect()
     }
 
     /// Adds entries, each in place of an earlier one with its key.
@@ -96,11 +107,13 @@ impl StoredBenignEntries {
             return Err(ServiceError::usage(format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20))
                 .hint("remove one with `cresset benign remove NAME`"));
         }
+
         let (refusals, others): (Vec<&BenignEntry>, Vec<&BenignEntry>) =
             self.entries.iter().partition(|entry| entry.kind == BenignEntryKind::Refused);
         let json = serde_json::to_vec(&others).map_err(ServiceError::internal)?;
         let refusals_json = serde_json::to_vec(&refusals).map_err(ServiceError::internal)?;
         self.revision = Some(NATIVE.digest(&[json.as_slice(), refusals_json.as_slice()]).to_vec());
+
         if !refusals.is_empty() || store.cursors.cursor(REFUSALS)?.is_some() {
             rows.push((REFUSALS.to_owned(), Some(refusals_json)));
         }

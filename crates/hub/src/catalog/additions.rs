@@ -17,8 +17,9 @@ impl Catalog {
         if record.format != STIX_MEDIA_TYPE {
             return Ok(later.version);
         }
+
         for earlier in
-            self.versions(&later.uuid)?.iter().rev().skip_while(|it| it.object.version >= record.object.version)
+            self.versions(&later.uuid)?.iter().rev().skip_while(|other| other.object.version >= record.object.version)
         {
             if earlier.standing == ObjectStatus::Withdrawn || !self.only_drops_values(earlier.object, later)? {
                 break;
@@ -32,6 +33,7 @@ impl Catalog {
         if let Some(known) = self.only_removals.get(&(earlier, later)) {
             return Ok(known);
         }
+
         let Some((old, new)) = self.open_if_readable(&earlier)?.zip(self.open_if_readable(&later)?) else {
             return Ok(false);
         };
@@ -42,7 +44,7 @@ impl Catalog {
 }
 
 fn lacks_only_values(old: &Units, new: &Units) -> bool {
-    let mut kept = new.iter().peekable();
-    old.iter().all(|unit| kept.next_if(|next| **next == *unit).is_some() || unit.kind == UnitKind::Attribute)
-        && kept.next().is_none()
+    let mut new_units = new.iter().peekable();
+    old.iter().all(|unit| new_units.next_if(|next| **next == *unit).is_some() || unit.kind == UnitKind::Attribute)
+        && new_units.next().is_none()
 }

@@ -33,20 +33,38 @@ pub(super) fn of_view(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>
     let Some(Addressing::Audience { audience }) = header.as_ref().map(|header| &header.terms().addressing) else {
         return Ok(BTreeSet::new());
     };
-    let members = members(store, log, audience)?;
+
+    let recorded_members = members(store, log, audience)?;
+    if !recorded_members.is_empty() {
+        return Ok(recorded_members);
+    }
+
     // Only key grants recovered as envelopes are indexed. A grant from the backup is in the log, at most a day before the view.
-    let mut end = view.index.0;
-    while members.is_empty() && end > 0 {
+    find_members_in_log(store, log, audience, view.index)
+}
+
+/// Searches a log for the key grant of an audience, and returns its members. Empty if there is none `before` that leaf.
+fn find_members_in_log(
+    store: &Store,
+    log: &LogId,
+    audience: &AudienceId,
+    before: LeafIndex,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    // Read backwards, page by page, until the start of the log or a gap in it.
+    let mut end = before.0;
+    while end > 0 {
         let start = end.saturating_sub(ENTRIES_PER_READ);
         let entries = match store.logs.entries(log, start..end) {
             Err(StoreError::Gap { .. }) => break,
             entries => entries?,
         };
+
         for (index, _) in (start..).zip(entries).filter(|(_, entry)| entry.leaf.kind == LeafKind::KeyGrant) {
             if let Some(opening) = store.logs.opening(log, LeafIndex(index))?
                 && let Ok(grant) = codec::decode::<KeyGrantShare>(&opening.share, KeyGrantShare::BYTES_MAX)
                 && grant.audience == *audience
             {
+                // Save the next caller this search.
                 if !store.is_read_only() {
                     note_grant(store, log, &opening.share)?;
                 }
@@ -55,5 +73,5 @@ pub(super) fn of_view(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>
         }
         end = start;
     }
-    Ok(members)
+    Ok(BTreeSet::new())
 }

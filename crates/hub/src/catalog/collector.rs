@@ -49,6 +49,8 @@ impl<'a> TermCollector<'a> {
         Self { hasher, schema, entry, words, types: BTreeSet::new(), tlps: BTreeSet::new(), months: BTreeSet::new() }
     }
 
+    /// Adds the index terms of one unit: its words, month and TLP, and then its tag names or its type, UUID and
+    /// values.
     pub(super) fn add(&mut self, unit: &Unit) {
         let Self { hasher, schema, entry, words, .. } = self;
         entry.begin_unit();
@@ -56,6 +58,7 @@ impl<'a> TermCollector<'a> {
             entry.add_common(hasher.heading());
         }
         words.add(unit, entry);
+
         // Which date counts depends on what a reader sees, so each is indexed.
         if let Some(month) = StatedDates::of_unit_in(*schema, unit).reported().map(Month::of)
             && self.months.insert(month)
@@ -65,18 +68,27 @@ impl<'a> TermCollector<'a> {
         if self.tlps.insert(unit.marking.tlp) {
             entry.add_common(hasher.tlp(unit.marking.tlp));
         }
+
         if unit.kind == UnitKind::Tag {
-            return texts(*schema, unit, FieldRoles::LABEL).for_each(|name| entry.add_common(hasher.name(TAG, &name)));
+            for name in texts(*schema, unit, FieldRoles::LABEL) {
+                entry.add_common(hasher.name(TAG, &name));
+            }
+            return;
         }
+
+        // Most units repeat a type, so each type is hashed only once.
         if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
             entry.add_common(hasher.name(TYPE, &unit.type_name));
             self.types.insert(unit.type_name.clone());
         }
-        unit.uuid.iter().for_each(|uuid| entry.add(hasher.element(&uuid.0)));
+        if let Some(uuid) = &unit.uuid {
+            entry.add(hasher.element(&uuid.0));
+        }
+
         // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
-        let folded = values_in(*schema, unit).filter(|value| !value.is_ascii());
-        let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
-        for observable in of_unit_in(*schema, unit).into_iter().chain(folded).chain(mentioned_in(*schema, unit)) {
+        let non_ascii = values_in(*schema, unit).filter(|value| !value.is_ascii());
+        let lower_case = non_ascii.flat_map(|value| readings(&value.to_lowercase()));
+        for observable in of_unit_in(*schema, unit).into_iter().chain(lower_case).chain(mentioned_in(*schema, unit)) {
             entry.add(hasher.key(&observable.index_key()));
         }
     }

@@ -25,41 +25,54 @@ impl Catalog {
     /// Whether the word index is still being backfilled. Word searches are complete meanwhile, but slow.
     pub fn is_indexing_words(&self) -> bool {
         if !self.has_words.load(Ordering::Acquire)
-            && self.store.cursors.cursor(PROGRESS).is_ok_and(|note| note.is_some_and(|note| note == DONE))
+            && self
+                .store
+                .cursors
+                .cursor(PROGRESS)
+                .is_ok_and(|progress| progress.is_some_and(|progress| progress == DONE))
         {
             self.has_words.store(true, Ordering::Release);
         }
         !self.has_words.load(Ordering::Acquire)
     }
 
+    /// Indexes every stored version again, in UUID order. Resumes where an interrupted pass stopped.
     pub(super) async fn add_earlier_words(&self) -> Result<(), StoreError> {
         let cursors = &self.store.cursors;
-        let note = block_in_place(|| cursors.cursor(PROGRESS))?.unwrap_or_default();
-        if note == DONE {
+        let progress = block_in_place(|| cursors.cursor(PROGRESS))?.unwrap_or_default();
+        if progress == DONE {
             return Ok(());
         }
+
         // A store that was empty at start-up only needs to be marked as done.
-        let first = ObjectUuid(note.try_into().unwrap_or_default());
-        let mut from = (!self.has_words.load(Ordering::Acquire)).then_some(first);
+        let first = ObjectUuid(progress.try_into().unwrap_or_default());
+        let mut next_uuid = if self.has_words.load(Ordering::Acquire) { None } else { Some(first) };
         let mut versions = 0_usize;
-        let mut logged = Instant::now();
-        while let Some(start) = from {
-            if versions == 0 || logged.elapsed() >= PROGRESS_PERIOD {
+        let mut last_logged = Instant::now();
+
+        while let Some(start) = next_uuid {
+            if versions == 0 || last_logged.elapsed() >= PROGRESS_PERIOD {
                 tracing::info!(
                     done = versions,
                     "indexing words of stored objects: searches by words are slow until this ends"
                 );
-                logged = Instant::now();
+                last_logged = Instant::now();
             }
+
             let records = block_in_place(|| self.store.catalog.records_from(&start, BATCH))?;
-            from = records.last().and_then(|last| following(&last.object.uuid));
+            next_uuid = records.last().and_then(|last| following(&last.object.uuid));
             versions += records.len();
             for record in records {
                 block_in_place(|| self.renew_entry(&record))?;
                 yield_now().await;
             }
-            block_in_place(|| from.map_or(Ok(()), |next| cursors.set_cursor(PROGRESS, next.as_bytes())))?;
+
+            // Save the progress after each batch, so that a restart repeats little.
+            if let Some(next) = next_uuid {
+                block_in_place(|| cursors.set_cursor(PROGRESS, next.as_bytes()))?;
+            }
         }
+
         if versions > 0 {
             tracing::info!(versions, "indexing words finished");
         }
@@ -72,10 +85,12 @@ impl Catalog {
         if record.data_key.is_none() || catalog.is_unindexed(&record.object)? {
             return Ok(());
         }
+
         // Mark an unreadable version as unindexed, because its key or content may be restored later.
         if !self.reindex(record)? {
             return catalog.add_terms(&[(record.clone(), CatalogEntry::unindexed())]);
         }
+
         // If an erasure has replaced the content meanwhile, the entry must not keep what was erased.
         let is_replacement = |now: &ObjectRecord| now.object == record.object && now.data_key != record.data_key;
         let replacement = catalog.object_records(&record.object.uuid)?.into_iter().find(is_replacement);

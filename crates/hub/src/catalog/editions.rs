@@ -19,8 +19,11 @@ impl Catalog {
     /// The live version of each object that may be a feed. Empty while the index is being built.
     pub(crate) fn feeds(&self) -> Result<Vec<ObjectRecord>, StoreError> {
         let tagged = self.candidates_each(&[SearchTerm::Tag(FEED_TAG.to_owned())])?.pop().flatten();
-        let currents = tagged.into_iter().flatten().map(|uuid| self.current(&uuid).map(|current| current.live()));
-        currents.filter_map(Result::transpose).collect()
+        let mut feeds = Vec::new();
+        for uuid in tagged.unwrap_or_default() {
+            feeds.extend(self.current(&uuid)?.live());
+        }
+        Ok(feeds)
     }
 
     /// The newest edition that was destroyed as outdated. The records of such editions look withdrawn, but nobody withdrew them.

@@ -101,31 +101,21 @@ impl<'t> TermMatcher<'t> {
 
     /// The indexes of the search values that a unit contains or mentions.
     pub fn values_in(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
+        // Extracting observables is expensive, so skip it unless a term needs them.
         let mut observables: Vec<Observable> = Vec::new();
         if self.needs_observables {
             observables.extend(of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)));
         }
-        let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
-        let has = |term: &SearchTerm| match term {
-            SearchTerm::Value(_)
-            | SearchTerm::Tag(_)
-            | SearchTerm::Topic(_)
-            | SearchTerm::Words(_)
-            | SearchTerm::Headline(_) => false,
-            SearchTerm::Exact(text) => {
-                readings(text).any(|value| observables.iter().any(|held| is_same(&held.key(), &value.key())))
+
+        // Terms without a lookup table are tested one by one.
+        let mut numbers = BTreeSet::new();
+        for (number, term) in &self.others {
+            if unit_has_term(schema, unit, &observables, term) {
+                numbers.insert(*number);
             }
-            SearchTerm::Type(name) => is_same(&unit.type_name, name),
-            SearchTerm::Element(uuid) => unit.uuid == Some(*uuid),
-            SearchTerm::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
-            SearchTerm::Tlp(tlp) => unit.marking.tlp == *tlp,
-            SearchTerm::Sector(name) => {
-                let mut sectors = Sectors::default();
-                sectors.add_unit(schema, unit);
-                sectors.iter().any(|sector| is_same(sector, name))
-            }
-        };
-        let mut numbers: BTreeSet<usize> = self.others.iter().filter(|(_, term)| has(term)).map(|it| it.0).collect();
+        }
+
+        // Then the values, tags, phrases and topics, each only if the search has any.
         numbers.append(&mut self.of_observables(observables));
         if unit.kind == UnitKind::Tag && !self.by_tag.is_empty() {
             let tags = texts(schema, unit, FieldRoles::LABEL);
@@ -138,6 +128,7 @@ impl<'t> TermMatcher<'t> {
             let topics = searched_topics(schema, unit);
             numbers.extend(topics.iter().filter_map(|topic| self.by_topic.get(topic.key())).flatten());
         }
+
         numbers
     }
 
@@ -145,59 +136,101 @@ impl<'t> TermMatcher<'t> {
         for passage in passages(schema, unit) {
             if !self.phrases.is_empty() {
                 let words = NormalisedWords::of(&passage.text);
-                numbers.extend(self.phrases.iter().filter(|(_, phrase)| words.contain(phrase)).map(|it| it.0));
+                let matching = self.phrases.iter().filter(|(_, phrase)| words.contain(phrase));
+                numbers.extend(matching.map(|(number, _)| *number));
             }
             if !self.headlines.is_empty()
                 && let Some(headline) = Headline::of(&passage)
             {
-                numbers
-                    .extend(self.headlines.iter().filter(|(_, query)| headline.find(query).is_some()).map(|it| it.0));
+                let matching = self.headlines.iter().filter(|(_, query)| headline.find(query).is_some());
+                numbers.extend(matching.map(|(number, _)| *number));
             }
         }
     }
 }
 
+/// Whether a unit with these observables matches a term. Names and values are compared without regard to case.
+fn unit_has_term(schema: &dyn Schema, unit: &Unit, observables: &[Observable], term: &SearchTerm) -> bool {
+    let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
+
+    match term {
+        // `TermMatcher` has its own tables for these.
+        SearchTerm::Value(_)
+        | SearchTerm::Tag(_)
+        | SearchTerm::Topic(_)
+        | SearchTerm::Words(_)
+        | SearchTerm::Headline(_) => false,
+        SearchTerm::Exact(text) => {
+            readings(text).any(|value| observables.iter().any(|observable| is_same(&observable.key(), &value.key())))
+        }
+        SearchTerm::Type(name) => is_same(&unit.type_name, name),
+        SearchTerm::Element(uuid) => unit.uuid == Some(*uuid),
+        SearchTerm::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
+        SearchTerm::Tlp(tlp) => unit.marking.tlp == *tlp,
+        SearchTerm::Sector(name) => {
+            let mut sectors = Sectors::default();
+            sectors.add_unit(schema, unit);
+            sectors.iter().any(|sector| is_same(sector, name))
+        }
+    }
+}
+
 impl Catalog {
-    /// Returns up to `limit` results per value. `look` receives the candidates in batches and returns, in candidate order, one
+    /// Returns up to `limit` results per value. `match_batch` receives the candidates in batches and returns, in candidate order, one
     /// result for each value that a candidate contains, or `None` to end the search.
     pub fn find<T>(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
         order: CandidateOrder,
-        mut look: impl FnMut(Vec<ObjectRecord>, &TermMatcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
+        mut match_batch: impl FnMut(Vec<ObjectRecord>, &TermMatcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let mut found: Vec<_> = values.iter().map(|_| ValueMatches { results: Vec::new(), more: false }).collect();
         let matcher = TermMatcher::new(values);
-        let mut last = None;
+        let mut last_key = None;
         let mut records = self.with_any(values.concat(), order, None)?;
-        let mut scanned_for = values.len();
-        let mut open = values.len();
-        let mut idle = 0_usize;
-        while open > 0 {
+        let mut values_in_scan = values.len();
+        let mut open_values = values.len();
+        let mut wasted_reads = 0_usize;
+
+        // A value is open until it has more results than the limit.
+        while open_values > 0 {
+            // Take no more candidates than the open values can use.
             let mut batch = Vec::new();
             let mut units = 0;
             while units < BATCH_UNITS
-                && batch.len() <= limit.saturating_mul(open)
+                && batch.len() <= limit.saturating_mul(open_values)
                 && let Some((key, record)) = records.next().transpose()?
             {
-                (units, idle, last) = (units + record.units.max(1), idle + 1, Some(key));
+                units += record.units.max(1);
+                wasted_reads += 1;
+                last_key = Some(key);
                 batch.push(record);
             }
-            let Some(results) = (if batch.is_empty() { None } else { look(batch, &matcher)? }) else { break };
+            if batch.is_empty() {
+                break;
+            }
+
+            let Some(results) = match_batch(batch, &matcher)? else { break };
             for (number, result) in results {
                 let Some(value) = found.get_mut(number).filter(|value| !value.more) else { continue };
-                idle = idle.saturating_sub(1);
+                wasted_reads = wasted_reads.saturating_sub(1);
                 if value.results.len() < limit {
                     value.results.push(result);
                 } else {
-                    (value.more, open) = (true, open - 1);
+                    value.more = true;
+                    open_values -= 1;
                 }
             }
-            // A restart costs one lookup per remaining value, so wait until that much work has been wasted.
-            if open < scanned_for && idle > IDLE_MIN + open / 8 {
-                let left = values.iter().zip(&found).filter(|(_, value)| !value.more).flat_map(|(terms, _)| terms);
-                (records, scanned_for, idle) = (self.with_any(left.cloned().collect(), order, last)?, open, 0);
+
+            // Restart the scan without the finished values. That costs one lookup per open value, so wait until as much
+            // work has been wasted.
+            if open_values < values_in_scan && wasted_reads > IDLE_MIN + open_values / 8 {
+                let open_terms =
+                    values.iter().zip(&found).filter(|(_, value)| !value.more).flat_map(|(terms, _)| terms);
+                records = self.with_any(open_terms.cloned().collect(), order, last_key)?;
+                values_in_scan = open_values;
+                wasted_reads = 0;
             }
         }
         Ok(found)
@@ -211,21 +244,33 @@ impl Catalog {
         after: Option<SortKey>,
     ) -> Result<SortedRecords<'_>, StoreError> {
         let mut query = Query { terms: vec![terms], ..Query::default() };
+
+        // The scan is in UUID order already, so it can resume at the last object and skip that one.
         if order == CandidateOrder::Uuid {
-            let after = after.map(|(_, uuid)| uuid);
-            query.uuids = after.unwrap_or(*query.uuids.start())..=*query.uuids.end();
-            let is_passed = move |record: &ObjectRecord| Some(record.object.uuid) == after;
-            let records = self.scan(&query).filter(move |record| !record.as_ref().is_ok_and(is_passed));
-            return Ok(Box::new(records.map(|record| record.map(|record| (sort_key(&record), record)))));
+            let last_uuid = after.map(|(_, uuid)| uuid);
+            query.uuids = last_uuid.unwrap_or(*query.uuids.start())..=*query.uuids.end();
+            let records = self.scan(&query).filter_map(move |result| match result {
+                Ok(record) if Some(record.object.uuid) == last_uuid => None,
+                Ok(record) => Some(Ok((sort_key(&record), record))),
+                Err(error) => Some(Err(error)),
+            });
+            return Ok(Box::new(records));
         }
-        let mut keys =
-            self.scan(&query).map(|record| Ok(sort_key(&record?))).collect::<Result<Vec<_>, StoreError>>()?;
+
+        // For newest first, sort only the keys, and load each record when the caller gets to it.
+        let mut keys = Vec::new();
+        for record in self.scan(&query) {
+            keys.push(sort_key(&record?));
+        }
         keys.retain(|key| Some(*key) > after);
         keys.sort_unstable();
+
         // A version that was stored meanwhile keeps the place of the one that it replaces.
-        let current =
-            move |key: SortKey| self.current(&key.1).map(|current| current.live().map(|record| (key, record)));
-        Ok(Box::new(keys.into_iter().map(current).filter_map(Result::transpose)))
+        let records = keys.into_iter().filter_map(move |key @ (_, uuid)| match self.current(&uuid) {
+            Ok(current) => current.live().map(|record| Ok((key, record))),
+            Err(error) => Some(Err(error)),
+        });
+        Ok(Box::new(records))
     }
 }
 

@@ -74,6 +74,7 @@ impl Follower {
         if self.skips_stored {
             feed = feed.removals();
         }
+
         let page = feed.next_page()?;
         if page.next != after {
             handle(&page.items)?;

@@ -68,6 +68,7 @@ impl Catalog {
         let schema = self.formats.schema(identity.format);
         let summary = CatalogSummary::of(units, schema);
         let title = summary.as_ref().map_or_else(|| title(schema, units), |summary| summary.title.clone());
+
         let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
         let graph = self.add_links(identity, units, &mut entry)?;
         let mut terms = TermCollector::new(self.hasher()?, schema, identity, entry);
@@ -114,28 +115,33 @@ impl Catalog {
         }
     }
 
+    /// Indexes every object that the store lists as unindexed, in UUID order, and logs the progress.
     async fn index_all(&self) -> Result<(), StoreError> {
-        let mut from = Some(ObjectUuid([0; 16]));
+        let mut next_uuid = Some(ObjectUuid([0; 16]));
         let mut objects = 0u64;
-        let mut logged = Instant::now();
-        while let Some(start) = from.take() {
+        let mut last_logged = Instant::now();
+
+        // An empty batch leaves `next_uuid` unset, which ends the loop.
+        while let Some(start) = next_uuid.take() {
             for uuid in self.store.catalog.unindexed(&start, BATCH)? {
-                if objects == 0 || logged.elapsed() >= PROGRESS_PERIOD {
+                if objects == 0 || last_logged.elapsed() >= PROGRESS_PERIOD {
                     tracing::info!(
                         done = objects,
                         "indexing stored objects: searches are complete, but slow until this ends"
                     );
-                    logged = Instant::now();
+                    last_logged = Instant::now();
                 }
+
                 for record in self.store.catalog.object_records(&uuid)? {
                     cresset_tasks::block_in_place(|| self.index(&record))?;
                     // Yield so that shutdown can cancel the task.
                     tokio::task::yield_now().await;
                 }
                 objects += 1;
-                from = following(&uuid);
+                next_uuid = following(&uuid);
             }
         }
+
         if objects > 0 {
             cresset_tasks::block_in_place(|| self.store.catalog.finish_indexing());
             tracing::info!(objects, "indexing finished");

@@ -68,18 +68,23 @@ impl Catalog {
         {
             return Ok(sources.iter().map(|source| (source.uuid, source.version)).collect());
         }
+
+        // Otherwise, the inputs are the parents that the object's log entry names.
         let opening = self.store.logs.opening(&object.log, object.index)?;
         let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
         // An imported object's parent is only its own entry in the partner's log, which does not count as an input.
         let parents = share.filter(|share| share.origin_proof.is_none()).and_then(|share| share.parents);
+
+        // A parent is a leaf of some log. Leaves that are not mirrored here are skipped.
         let mut inputs = BTreeSet::new();
-        for parent in parents.into_iter().flatten() {
+        for parent in parents.unwrap_or_default() {
             match self.store.logs.index_of(&parent.log, &parent.leaf) {
                 Ok(Some(index)) => inputs.extend(version_at(&self.store, &parent.log, index)?),
                 Ok(None) | Err(StoreError::UnknownLog { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
+
         // The parent of history is an earlier release of the same object.
         inputs.remove(&(object.uuid, object.version));
         Ok(inputs)
@@ -130,6 +135,7 @@ pub(crate) fn record(
     if before.as_ref() == Some(&all) {
         return Ok(());
     }
+
     let name = |source: &LineageSource| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.name(), version.0);
     let mut rows = vec![(sources_name(&uuid, version), Some(codec::encode(&all)))];
     rows.extend(before.unwrap_or_default().difference(&all).map(|source| (name(source), None)));

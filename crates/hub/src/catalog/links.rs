@@ -28,6 +28,7 @@ impl Catalog {
         if identity.format != STIX_MEDIA_TYPE {
             return Ok(None);
         }
+
         let graph = Graph::of(units);
         let hasher = self.hasher()?;
         let is_own = identity.origin == self.me;
@@ -75,11 +76,13 @@ impl Catalog {
         if let Some(since) = *cached {
             return Ok(since);
         }
+
         let linked = self.store.cursors.number(LINKED_SINCE)?;
         let since = linked.map_or(now, UnixSeconds);
         if linked.is_some() && self.store.cursors.cursor(HAS_VARIANTS)?.is_some() {
             return Ok(*cached.insert(since));
         }
+
         for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
             self.reindex(&record?)?;
         }

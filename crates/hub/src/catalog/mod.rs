@@ -124,12 +124,16 @@ pub struct CatalogCounters {
 }
 
 impl Catalog {
+    /// Creates the catalog over a store, and subscribes to the store's changes.
     pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
         let changed = watch::Sender::new(());
         let sender = changed.clone();
         store.catalog.on_change(move || sender.send_replace(()));
+
+        // An empty store has no older objects, so its word index is complete from the start.
         let is_indexed = store.catalog.unindexed(&ObjectUuid([0; 16]), 1).is_ok_and(|found| found.is_empty());
         let is_empty = store.objects.object_count(1).is_ok_and(|count| count == 0);
+
         Self {
             me,
             store,
@@ -167,6 +171,7 @@ impl Catalog {
         {
             return Ok(Some(summary));
         }
+
         let view = self.open_if_readable(&record.object)?;
         Ok(view.and_then(|view| CatalogSummary::of(view.units(), self.formats.schema(&record.format))))
     }
@@ -183,10 +188,11 @@ impl Catalog {
     fn start_scan(&self, query: &Query) -> Result<CatalogScan<'_>, StoreError> {
         let hasher = self.hasher()?;
         let mut groups = self.groups(query)?;
+
         // Search terms and a narrow range of UUIDs are selective, so the index of formats would only add work. An origin alone can
         // match most objects.
         let is_selective = !query.terms.is_empty() || query.uuids.start().0.get(..2) == query.uuids.end().0.get(..2);
-        if let Some(format) = query.format.as_ref().filter(|_| !is_selective) {
+        if !is_selective && let Some(format) = &query.format {
             groups.push(vec![hasher.format(format)]);
         }
         self.store.catalog.scan(query.with_terms(groups))
@@ -212,12 +218,16 @@ impl Catalog {
         let hasher = self.hasher()?;
         let is_indexed = self.is_indexed_by(terms);
         let first_group = |term: &SearchTerm| -> Vec<Hashed> {
-            let groups = (is_indexed || !term.needs_words()).then(|| hasher.groups(std::slice::from_ref(term)));
-            groups.into_iter().flatten().next().unwrap_or_default()
+            if !is_indexed && term.needs_words() {
+                return Vec::new();
+            }
+            hasher.groups(std::slice::from_ref(term)).into_iter().next().unwrap_or_default()
         };
         let groups = Vec::from_iter(terms.iter().map(first_group));
+
+        // An empty group means that the index cannot answer for this term.
         let found = self.store.catalog.candidates(&groups)?;
-        Ok(found.into_iter().zip(&groups).map(|(found, group)| found.filter(|_| !group.is_empty())).collect())
+        Ok(found.into_iter().zip(&groups).map(|(uuids, group)| if group.is_empty() { None } else { uuids }).collect())
     }
 
     /// The changes after a position, in pages of at most `page_size`.

@@ -87,18 +87,22 @@ impl Catalog {
         if share.origin_proof.is_none() {
             return Ok(None);
         }
+
+        let through = roster.hub(publisher).map(|hub| hub.country.to_string()).unwrap_or_default();
         let (partner, origin) = match self.verify_origin(roster, publisher, share) {
+            Ok(Some(verified)) => verified,
             Err(OriginVerificationError::Store(error)) => return Err(error),
-            verified => verified.ok().flatten().unzip(),
+            // Nothing that an invalid proof claims is shown.
+            Ok(None) | Err(_) => {
+                let unverified =
+                    TransferOrigin { partner: None, country: None, through, verified: false, passed_on: false };
+                return Ok(Some(unverified));
+            }
         };
-        let named = origin.as_ref().filter(|_| !share.marking.strip_attribution);
-        Ok(Some(TransferOrigin {
-            partner: partner.map(|partner| partner.name),
-            country: named.map(|origin| origin.country.to_string()),
-            through: roster.hub(publisher).map(|hub| hub.country.to_string()).unwrap_or_default(),
-            verified: origin.is_some(),
-            passed_on: origin.is_some_and(|origin| origin.imported_from.is_some()),
-        }))
+
+        let country = if share.marking.strip_attribution { None } else { Some(origin.country.to_string()) };
+        let passed_on = origin.imported_from.is_some();
+        Ok(Some(TransferOrigin { partner: Some(partner.name), country, through, verified: true, passed_on }))
     }
 
     /// A short origin label such as `FI in north`; `None` unless imported. Reads the store only for objects of importing hubs.
@@ -114,20 +118,24 @@ impl Catalog {
         if is_own && !self.is_imported(&record.object.uuid)? {
             return Ok(None);
         }
+
         let share = match self.logged_share(record)? {
             // A local copy may have no PUBLISH leaf.
             None if is_own => self.open_if_readable(&record.object)?.map(|view| view.share().clone()),
             share => share,
         };
         let Some(share) = share else { return Ok(None) };
+
         // Use the stored copy's marking: it may demand anonymity for units that were never sent to other hubs.
         let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
         let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
-        let Some(from) = self.transferred(&membership.roster, &record.origin, &share)? else { return Ok(None) };
-        Ok(Some(match (from.partner, from.country.filter(|_| !is_anonymous)) {
-            (None, _) => "another consortium (not verified)".to_owned(),
-            (Some(partner), _) if from.passed_on => format!("a partner of {partner}"),
-            (Some(partner), hub) => format!("{} in {partner}", hub.as_deref().unwrap_or("a hub")),
+
+        let Some(origin) = self.transferred(&membership.roster, &record.origin, &share)? else { return Ok(None) };
+        let country = if is_anonymous { None } else { origin.country };
+        Ok(Some(match origin.partner {
+            None => "another consortium (not verified)".to_owned(),
+            Some(partner) if origin.passed_on => format!("a partner of {partner}"),
+            Some(partner) => format!("{} in {partner}", country.as_deref().unwrap_or("a hub")),
         }))
     }
 
@@ -141,20 +149,29 @@ impl Catalog {
         if !membership.importers.contains(&record.origin) {
             return Ok(None);
         }
+
         let country = if record.origin == self.me {
             // A local copy may have no PUBLISH leaf. Its origin was verified with the transfer file.
             let Some(import) = self.import(&record.object.uuid)? else { return Ok(None) };
-            let chain = self.partner(roster, &import.partner).map_or(Ok(None), |it| self.partner_chain(&it))?;
-            chain.zip(import.origin).and_then(|(chain, hub)| chain.effective().hub(&hub).map(|hub| hub.country))
+            if let Some(partner) = self.partner(roster, &import.partner)
+                && let Some(chain) = self.partner_chain(&partner)?
+                && let Some(origin) = import.origin
+            {
+                chain.effective().hub(&origin).map(|hub| hub.country)
+            } else {
+                None
+            }
         } else {
-            let share = self.logged_share(record)?;
-            match share.map_or(Ok(None), |share| self.verify_origin(roster, &record.origin, &share)) {
+            let Some(share) = self.logged_share(record)? else { return Ok(None) };
+            match self.verify_origin(roster, &record.origin, &share) {
                 Ok(None) => return Ok(None),
                 Ok(Some((_, origin))) => Some(origin.country),
                 Err(OriginVerificationError::Store(error)) => return Err(error),
                 Err(_) => None,
             }
         };
+
+        // An import of unknown origin must not pass as coming from the importing hub's country.
         Ok(country.or(Country::parse(UNKNOWN_COUNTRY).ok()))
     }
 
@@ -166,8 +183,14 @@ impl Catalog {
         share: &PublishShare,
     ) -> Result<Option<(Partner, VerifiedOrigin)>, OriginVerificationError> {
         let Some(proof) = OriginProof::of_share(share)? else { return Ok(None) };
-        let partner = self.partner(roster, &proof.consortium()).filter(|partner| partner.hub == *publisher);
-        let partner = partner.ok_or(OriginVerificationError::NoPartner(proof.consortium()))?;
+
+        // Only the hub that our roster names as the partner's importer may publish its objects.
+        let partner = match self.partner(roster, &proof.consortium()) {
+            Some(partner) if partner.hub == *publisher => partner,
+            _ => return Err(OriginVerificationError::NoPartner(proof.consortium())),
+        };
+
+        // The proof must verify under the partner's own rosters, and its leaf must be the object's only parent.
         let chain = self.chain_of(&partner)?;
         let origin = match proof.verify(share, &chain, &self.origins.verifier) {
             Err(error) if error.needs_newer_roster() => return Err(OriginVerificationError::NoRoster),
@@ -176,6 +199,8 @@ impl Catalog {
         if share.parents != Some(vec![origin.leaf]) {
             return Err(OriginVerificationError::Parents);
         }
+
+        // A bridge carries only the partner's own objects, not those that it has imported in turn.
         if partner.link == PartnerLinkKind::Bridge && origin.imported_from.is_some() {
             return Err(OriginVerificationError::Barred(TransferDenial::SecondHop));
         }
@@ -206,9 +231,11 @@ impl Catalog {
     fn chain_of(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginVerificationError> {
         let records = self.store.catalog.object_records(&partner_rosters::uuid(&partner.hub, &partner.consortium))?;
         // Skip notices of a superseded version, which have a single unit.
-        let usable = records.iter().filter(|it| it.origin == partner.hub && it.data_key.is_some() && it.units > 1);
+        let usable =
+            records.iter().filter(|copy| copy.origin == partner.hub && copy.data_key.is_some() && copy.units > 1);
         let newest = usable.map(|record| record.object).max_by_key(|object| (object.version, object.index));
         let from = newest.ok_or(OriginVerificationError::NoRoster)?;
+
         let mut chains = self.origins.chains.lock();
         if chains.get(&partner.consortium).is_none_or(|loaded| loaded.from != from) {
             let view = self.open_if_readable(&from)?.ok_or(OriginVerificationError::NoRoster)?;

@@ -75,6 +75,7 @@ impl Catalog {
         if any_of.len() as u64 >= record.units || !any_of.iter().all(SearchTerm::locates_units) {
             return Ok(None);
         }
+
         let hasher = self.hasher()?;
         let mut terms = hasher.groups(any_of).concat();
         terms.push(hasher.heading());
@@ -105,6 +106,7 @@ fn keep_matches(view: VerifiedView, positions: Vec<usize>, matches: &[usize]) ->
             wanted.extend(element_path(&unit).map(<[PathStep]>::to_vec));
         }
     }
+
     let is_kept =
         Vec::from_iter(view.units().iter().map(|unit| element_path(&unit).is_none_or(|path| wanted.contains(path))));
     let positions = positions.into_iter().zip(&is_kept).filter_map(|(position, is_kept)| is_kept.then_some(position));

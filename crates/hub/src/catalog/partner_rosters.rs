@@ -89,14 +89,17 @@ pub(crate) fn uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
     ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
 }
 
-/// A whole chain as an object. A longer chain is a later version.
+/// Wraps a partner's whole roster chain in an object, so that the importing hub can publish it. A longer chain is a
+/// later version.
 pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
     let partner = chain.founding().consortium();
     let file = chain.to_file();
     let marking = Marking::new(Tlp::Green);
     let id = uuid(importer, &partner);
     let bytes = file.to_bytes();
-    let unit = |kind: UnitKind, key: &str, text: String| Unit {
+
+    // There are two units with one JSON string each: the partner's id, and its rosters in Base64.
+    let text_unit = |kind: UnitKind, key: &str, text: String| Unit {
         kind,
         type_name: key.to_owned(),
         uuid: (kind == UnitKind::Container).then_some(id),
@@ -104,9 +107,10 @@ pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
         attributes: vec![Attribute { path: vec![PathStep::Key(key.into())], value: format!("\"{text}\"") }],
     };
     let units = vec![
-        unit(UnitKind::Container, CONSORTIUM, partner.to_string()),
-        unit(UnitKind::Other, ROSTERS, BASE64.encode(&bytes)),
+        text_unit(UnitKind::Container, CONSORTIUM, partner.to_string()),
+        text_unit(UnitKind::Other, ROSTERS, BASE64.encode(&bytes)),
     ];
+
     CtiObject {
         uuid: id,
         version: ObjectVersion(file.rosters.len() as u64 * VERSION_STEP),
@@ -125,6 +129,6 @@ pub(super) fn file(view: &VerifiedView) -> Option<RosterFile> {
 }
 
 fn text(view: &VerifiedView, key: &str) -> Option<String> {
-    let is_it = |field: &&Attribute| matches!(field.path.as_slice(), [PathStep::Key(name)] if name == key);
-    view.units().iter().find_map(|unit| unit.attributes.iter().find(is_it).and_then(fields::text).map(String::from))
+    let has_key = |field: &&Attribute| matches!(field.path.as_slice(), [PathStep::Key(name)] if name == key);
+    view.units().iter().find_map(|unit| unit.attributes.iter().find(has_key).and_then(fields::text).map(String::from))
 }

@@ -14,17 +14,27 @@ impl Catalog {
         limit: usize,
     ) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        let first_group = |term: &SearchTerm| {
+        let mut groups = Vec::new();
+        for term in terms {
             let term = std::slice::from_ref(term);
-            hasher.groups(term).into_iter().next().filter(|_| self.is_indexed_by(term)).unwrap_or_default()
-        };
-        let groups = Vec::from_iter(terms.iter().map(first_group));
-        let mut found = self.store.catalog.few_candidates(&groups.concat(), limit)?.into_iter();
-        let mut of_group = |hashes: usize| {
-            let each = Vec::from_iter(found.by_ref().take(hashes));
-            let each: Option<Vec<Vec<ObjectUuid>>> = each.into_iter().collect();
-            each.filter(|_| hashes > 0).map(|each| each.concat())
-        };
-        Ok(groups.iter().map(|group| of_group(group.len())).collect())
+            match hasher.groups(term).into_iter().next() {
+                Some(hashes) if self.is_indexed_by(term) => groups.push(hashes),
+                // The index cannot answer for this term.
+                _ => groups.push(Vec::new()),
+            }
+        }
+
+        // Look up all hashes at once, and then give each term its share of the results.
+        let mut results = self.store.catalog.few_candidates(&groups.concat(), limit)?.into_iter();
+        let mut candidates = Vec::new();
+        for hashes in &groups {
+            let per_hash = Vec::from_iter(results.by_ref().take(hashes.len()));
+            // One hash with too many objects makes the whole term too common.
+            match per_hash.into_iter().collect::<Option<Vec<_>>>() {
+                Some(uuids) if !hashes.is_empty() => candidates.push(Some(uuids.concat())),
+                _ => candidates.push(None),
+            }
+        }
+        Ok(candidates)
     }
 }

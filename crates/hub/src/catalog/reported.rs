@@ -66,6 +66,7 @@ impl Catalog {
                 .map(|(_, dates)| *dates)
                 .fold(StatedDates::default(), StatedDates::merge));
         }
+
         let view = self.open_if_readable(&record.object)?;
         Ok(view.map(|view| StatedDates::of(self.formats.schema(&record.format), view.units())).unwrap_or_default())
     }
@@ -83,6 +84,7 @@ impl Catalog {
             stored: from.max(*query.stored.start())..=until.min(*query.stored.end()),
             ..query.clone()
         };
+
         let mut parts = vec![arrived(*period.start(), *period.end())];
         if let Some(next) = period.end().checked_add(1) {
             let mut later = arrived(next, u64::MAX);
@@ -91,6 +93,7 @@ impl Catalog {
             }
             parts.push(later);
         }
+
         parts.retain(|part| !part.stored.is_empty() && !period.is_empty());
         Ok(parts)
     }

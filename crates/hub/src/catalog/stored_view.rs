@@ -29,27 +29,33 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
     if let Some(chunked) = stored.chunked() {
         return Ok(Some(chunked.open()?));
     }
+
+    // The summary records an earlier verification. For a very short view, verifying again is cheaper than fetching
+    // that.
     let length = stored.len();
-    let verified = (length >= RECORDED_BYTES_MIN).then(|| recorded(catalog, object)).flatten();
-    let recorded = || match verified {
+    let verified = if length >= RECORDED_BYTES_MIN { recorded(catalog, object) } else { None };
+    let verified_digest = || match verified {
         Some(VerificationRecord::Digest(digest)) => Some(digest),
         Some(VerificationRecord::Small) | None => None,
     };
+
     // A short payload is decrypted as a whole, and need not be fetched again for each pass.
     let start = stored.fill_buf().map_err(StoreError::of_stream)?;
     if start.len() as u64 == length {
-        return match verified {
-            Some(VerificationRecord::Small) => read_small(start),
-            _ => read_recorded(catalog, start, recorded),
-        }
-        .map(Some);
+        let view = match verified {
+            Some(VerificationRecord::Small) => read_small(start)?,
+            _ => read_recorded(catalog, start, verified_digest)?,
+        };
+        return Ok(Some(view));
     }
+
+    // A long one is streamed from the store once for each pass.
     let (share, _) = split(stored)?;
-    let payload = || match catalog.store.objects.read_payload(object).map_err(io::Error::other)? {
+    let reopen_payload = || match catalog.store.objects.read_payload(object).map_err(io::Error::other)? {
         Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),
         None => Err(io::ErrorKind::NotFound.into()),
     };
-    Ok(Some(catalog.proven.read_recorded(payload, &share, recorded)?))
+    Ok(Some(catalog.proven.read_recorded(reopen_payload, &share, verified_digest)?))
 }
 
 /// [`open`] for bytes in memory.
@@ -155,9 +161,12 @@ impl Catalog {
             let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
             self.summaries_read.fetch_add(1, Ordering::Relaxed);
             let is_small = CatalogSummary::verified(bytes) == Some(summary::VerificationRecord::Small);
-            admit(number, summary, is_small).filter(|_| is_small)
+            // The caller gets the summaries of large versions too, but those are never opened here.
+            let admitted = admit(number, summary, is_small);
+            if is_small { admitted } else { None }
         })?;
+
         self.objects_opened.fetch_add(payloads.len() as u64, Ordering::Relaxed);
-        Ok(payloads.into_iter().filter_map(|(it, stored)| Some((it, read_small(&stored).ok()?))).collect())
+        Ok(payloads.into_iter().filter_map(|(item, stored)| Some((item, read_small(&stored).ok()?))).collect())
     }
 }

@@ -60,29 +60,35 @@ impl UnitClassification {
         Self::visiting(units, schema, &victims, |_, _| {})
     }
 
-    /// Like [`Self::of`], and calls `visit` with each unit and the index of its class.
+    /// Gives every unit a marking class, and calls `visit` with the unit and the index of that class.
+    ///
+    /// `None` for a view without its top-level unit.
     fn visiting(
         units: &Units,
         schema: &dyn Schema,
         victims: &Victims,
         mut visit: impl FnMut(&Unit, usize),
     ) -> Option<Self> {
-        let position = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
-        let outer = units.get(position)?.marking.clone();
-        let mut numbers = HashMap::<MarkingClass, usize>::new();
+        let container_position = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
+        let container_marking = units.get(container_position)?.marking.clone();
+
+        let mut index_by_class = HashMap::<MarkingClass, usize>::new();
         let mut classes = Vec::new();
         let mut by_unit = Vec::with_capacity(units.len());
         for unit in units.iter() {
             // A unit is marked at least as strictly as the object's top-level unit, regardless of the parser's output.
-            let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&outer), victims);
-            let number = *numbers.entry(class).or_insert_with_key(|class| {
+            let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&container_marking), victims);
+
+            // Classes are numbered in the order of their first use.
+            let index = *index_by_class.entry(class).or_insert_with_key(|class| {
                 classes.push(class.clone());
                 classes.len() - 1
             });
-            by_unit.push(number);
-            visit(&unit, number);
+            by_unit.push(index);
+            visit(&unit, index);
         }
-        Some(Self { container: *by_unit.get(position)?, classes, by_unit })
+
+        Some(Self { container: *by_unit.get(container_position)?, classes, by_unit })
     }
 }
 
@@ -142,10 +148,15 @@ impl Authorship {
         let dates = StatedDates::of_unit_in(schema, unit);
         if !dates.is_empty() {
             match self.dates.binary_search_by_key(&class, |(class, _)| *class) {
-                Ok(at) => self.dates.get_mut(at).into_iter().for_each(|(_, known)| *known = known.merge(dates)),
+                Ok(at) => {
+                    if let Some((_, known)) = self.dates.get_mut(at) {
+                        *known = known.merge(dates);
+                    }
+                }
                 Err(at) => self.dates.insert(at, (class, dates)),
             }
         }
+
         if matches!(unit.kind, UnitKind::Container | UnitKind::Other)
             && !self.creator_classes.contains(&class)
             && texts(schema, unit, FieldRoles::CREATOR_ID | FieldRoles::CREATOR_NAME).next().is_some()
@@ -169,33 +180,54 @@ pub struct SummaryTag {
     pub on_container: bool,
 }
 
+/// Collects up to [`TAGS_MAX`] distinct tags for a summary.
+#[derive(Default)]
+struct TagCollector {
+    /// Each with whether it is on an element only, so that the tags of the whole object sort first and are dropped last.
+    sorted: BTreeSet<(bool, SummaryTag)>,
+    has_omitted: bool,
+}
+
+impl TagCollector {
+    fn add_tag_unit(&mut self, schema: &dyn Schema, unit: &Unit, class: usize) {
+        let on_container = texts(schema, unit, FieldRoles::OBJECT_LABEL).next().is_some();
+        for name in texts(schema, unit, FieldRoles::LABEL) {
+            if name.len() > NAME_BYTES_MAX {
+                self.has_omitted = true;
+                continue;
+            }
+
+            self.sorted.insert((!on_container, SummaryTag { name: name.to_string(), class, on_container }));
+            if self.sorted.len() > TAGS_MAX {
+                self.sorted.pop_last();
+                self.has_omitted = true;
+            }
+        }
+    }
+}
+
 impl CatalogSummary {
     /// Summarises an object. `None` if its top-level (container) unit is missing.
     pub(crate) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
-        let mut tags = BTreeSet::new();
-        let mut more_tags = false;
+        let mut tags = TagCollector::default();
         let mut title_class = None;
         let mut authorship = Authorship::default();
+
+        // While classifying, note the classes of the title, tags and creator, so that lists can apply policy to them.
+        let victims = Victims::of_in(schema, units);
         let UnitClassification { classes, container, .. } =
-            UnitClassification::visiting(units, schema, &Victims::of_in(schema, units), |unit, class| {
+            UnitClassification::visiting(units, schema, &victims, |unit, class| {
                 authorship.add(schema, unit, class);
-                let has = |role| texts(schema, unit, role).next().is_some();
-                match unit.kind {
-                    UnitKind::Container | UnitKind::Other if title_class.is_none() => {
-                        title_class = has(FieldRoles::TITLE).then_some(class);
-                    }
-                    UnitKind::Tag => {
-                        let on_container = has(FieldRoles::OBJECT_LABEL);
-                        for name in texts(schema, unit, FieldRoles::LABEL) {
-                            more_tags |= name.len() > NAME_BYTES_MAX;
-                            let tag = || (!on_container, SummaryTag { name: name.to_string(), class, on_container });
-                            tags.extend((name.len() <= NAME_BYTES_MAX).then(tag));
-                            more_tags |= tags.len() > TAGS_MAX && tags.pop_last().is_some();
-                        }
-                    }
-                    _ => {}
+                if unit.kind == UnitKind::Tag {
+                    tags.add_tag_unit(schema, unit, class);
+                }
+
+                let may_have_title = matches!(unit.kind, UnitKind::Container | UnitKind::Other);
+                if title_class.is_none() && may_have_title && texts(schema, unit, FieldRoles::TITLE).next().is_some() {
+                    title_class = Some(class);
                 }
             })?;
+
         Some(Self {
             title: title(schema, units),
             title_class: title_class.unwrap_or(container),
@@ -204,8 +236,8 @@ impl CatalogSummary {
             kind: stated_kind_in(schema, units),
             classes,
             container,
-            tags: tags.into_iter().map(|(_, tag)| tag).collect(),
-            more_tags,
+            tags: tags.sorted.into_iter().map(|(_, tag)| tag).collect(),
+            more_tags: tags.has_omitted,
             states_pap_amber: states_pap_amber(schema, units),
             authorship: Some(authorship),
         })

@@ -74,15 +74,16 @@ pub(super) struct IndexHasher<'a>(pub(super) TermHasher<'a>);
 impl IndexHasher<'_> {
     /// Groups of hashes such that a matching object has at least one hash from each. Empty if the index cannot narrow the search.
     pub(super) fn groups(self, alternatives: &[SearchTerm]) -> Vec<Vec<Hashed>> {
-        let each = Vec::from_iter(alternatives.iter().map(|term| self.lookups(term)));
-        if each.iter().any(Vec::is_empty) {
+        let per_term = Vec::from_iter(alternatives.iter().map(|term| self.lookups(term)));
+        if per_term.iter().any(Vec::is_empty) {
             return Vec::new();
         }
+
         // A phrase has one group per word, so each alternative to the phrase must be added to every group.
         let group = |number: usize| -> Vec<Hashed> {
-            each.iter().filter_map(|groups| groups.get(number).or(groups.last())).flatten().copied().collect()
+            per_term.iter().filter_map(|groups| groups.get(number).or(groups.last())).flatten().copied().collect()
         };
-        (0..each.iter().map(Vec::len).max().unwrap_or(1)).map(group).collect()
+        (0..per_term.iter().map(Vec::len).max().unwrap_or(1)).map(group).collect()
     }
 
     fn lookups(self, term: &SearchTerm) -> Vec<Vec<Hashed>> {

@@ -283,7 +283,8 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
     assert_eq!(resumed("invalid"), [1, 2, 3].map(uuid));
     catalog.store.cursors.set_cursor("follower/test", position.as_bytes()).unwrap();
     let follower = Follower::new(catalog.clone(), "test");
-    assert!(follower.advance(|_| Err(crate::error::ServiceError::busy())).is_err());
+    let busy = crate::error::ServiceError::busy;
+    assert!(matches!(follower.advance(|_| Err(busy())), Err(error) if error.kind == busy().kind));
     let mut seen = Vec::new();
     let has_more = follower.advance(|changes| {
         seen = numbers(changes);

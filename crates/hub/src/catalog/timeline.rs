@@ -63,6 +63,7 @@ impl Catalog {
             Vec::from_iter(tlps.iter().map(|tlp| hasher.tlp(*tlp))),
         ];
         groups.extend(filters.into_iter().filter(|group| !group.is_empty()));
+
         let whole = query.with_terms(groups);
         let mut parts = match &timeline.reported {
             Some(period) => self.split_by_reported(whole, period)?,
@@ -71,6 +72,7 @@ impl Catalog {
         if *direction == ScanDirection::NewestFirst {
             parts.reverse();
         }
+
         let scans = parts.into_iter().map(|part| self.store.catalog.scan_by_time(part, *direction, *after));
         scans.collect::<Result<_, _>>().map(TimelineScan)
     }

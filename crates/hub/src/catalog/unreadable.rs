@@ -74,6 +74,7 @@ async fn check(store: &Arc<Store>) -> Result<UnreadableCounts, StoreError> {
     let running = Arc::new(());
     let store = store.clone();
     let task = Arc::downgrade(&running);
+
     // Start-up waits for the key check, which also reserves the keys' slots. The payload check must not slow down any read.
     let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, idle_priority);
     // Use a dedicated thread, because a lowered priority cannot be raised again.

@@ -99,32 +99,48 @@ impl Catalog {
     /// The views of the release at a leaf, or that leaf itself if it has none.
     pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
         let log = object.log;
-        let at = object.index;
-        let release = self.store.logs.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+        let release_index = object.index;
+        let release =
+            self.store.logs.opening(&log, release_index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let is_release_lost = release.is_none();
 
-        let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {
+        let new_view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
             version: object.version,
             is_direct: leaf.kind != LeafKind::Publish,
             hubs: hubs.into_iter().collect(),
-            envelope: (index != at).then_some(HeaderDigest(leaf.binding.0)),
+            envelope: (index != release_index).then_some(HeaderDigest(leaf.binding.0)),
             is_release_lost,
         };
+
+        // A version that went to nobody has no views, so its RELEASE leaf stands for it.
         let count = release.map_or(0, |release| u64::from(release.views));
         if count == 0 {
-            return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, Vec::new())]);
+            return Ok(vec![new_view(release_index, &self.store.logs.entry(&log, release_index)?.leaf, Vec::new())]);
         }
+
         // In the log, the per-recipient views follow the RELEASE entry, sorted by recipients. A key grant may precede each.
         let table = table_at(self, object)?;
-        let mut recipients: Vec<_> =
-            table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();
+        let mut recipients = match table {
+            Some(table) => Vec::from_iter(table.groups_of_recipients().into_values()),
+            None => Vec::new(),
+        };
         recipients.sort();
-        let entries = self.store.logs.entries(&log, at.0 + 1..at.0 + 1 + 2 * count)?;
-        let leaves =
-            (at.0 + 1..).map(LeafIndex).zip(entries).filter(|(_, entry)| entry.leaf.kind != LeafKind::KeyGrant);
-        let recipients = recipients.into_iter().chain(std::iter::repeat(Vec::new()));
-        let views = leaves.zip(recipients).zip(0..count);
-        Ok(views.map(|(((index, entry), hubs), _)| view(index, &entry.leaf, hubs)).collect())
+        let first = release_index.0 + 1;
+        let entries = self.store.logs.entries(&log, first..first + 2 * count)?;
+
+        let mut recipients = recipients.into_iter();
+        let mut views = Vec::new();
+        for (index, entry) in (first..).zip(entries) {
+            if views.len() as u64 == count {
+                break;
+            }
+            if entry.leaf.kind != LeafKind::KeyGrant {
+                // Without the decision table, the recipients are unknown.
+                let hubs = recipients.next().unwrap_or_default();
+                views.push(new_view(LeafIndex(index), &entry.leaf, hubs));
+            }
+        }
+        Ok(views)
     }
 }

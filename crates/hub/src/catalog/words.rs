@@ -36,7 +36,7 @@ impl IndexHasher<'_> {
     /// Groups of hashes such that an object containing the phrase has at least one hash from each.
     pub(super) fn phrase(self, phrase: &Phrase) -> Vec<Vec<Hashed>> {
         let mut words = phrase.words();
-        let prefix = phrase.is_prefix().then(|| words.next_back()).flatten();
+        let prefix = if phrase.is_prefix() { words.next_back() } else { None };
         let mut words = Vec::from_iter(words);
         words.sort_by_key(|word| Reverse(word.len()));
         let whole = words.into_iter().take(PHRASE_LOOKUPS_MAX).map(|word| self.word(WORD, word));
@@ -107,6 +107,7 @@ impl<'a> WordCollector<'a> {
         }
     }
 
+    /// Adds the words, topics and sectors of one unit to the object's index entry.
     pub(super) fn add(&mut self, unit: &Unit, entry: &mut CatalogEntry) {
         let passages = passages(self.schema, unit);
         let has_text = !passages.is_empty();
@@ -116,16 +117,19 @@ impl<'a> WordCollector<'a> {
                 headline.each_word(|word, _| self.add_headline_word(word, entry));
             }
         }
+
         // Most units are values without any text.
-        for topic in if has_text { searched_topics(self.schema, unit) } else { Vec::new() } {
+        let topics = if has_text { searched_topics(self.schema, unit) } else { Vec::new() };
+        for topic in topics {
             if !self.topics.contains(&topic) {
                 entry.add_common(self.hasher.topic(&topic));
                 self.topics.insert(topic);
             }
         }
-        let known = self.sectors;
+
+        let sectors_before = self.sectors;
         self.sectors.add_unit(self.schema, unit);
-        if self.sectors != known {
+        if self.sectors != sectors_before {
             self.sectors.iter().for_each(|sector| entry.add_common(self.hasher.sector(sector)));
         }
     }

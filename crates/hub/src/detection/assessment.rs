@@ -52,66 +52,82 @@ pub struct ValueAssessment {
     next_turn: u32,
 }
 
+/// What the false-positive and expiry sightings of all reports say about a value.
+#[derive(Clone, Copy)]
+struct CombinedVerdict {
+    verdict: SightingVerdict,
+    /// The time of the sighting that decides it.
+    at: u32,
+}
+
+impl CombinedVerdict {
+    fn from_reports(reports: impl Iterator<Item = IndicatorReport>) -> Self {
+        let mut false_positive = 0_u32;
+        let mut expired = 0_u32;
+        for report in reports {
+            match report.verdict {
+                SightingVerdict::Undisputed => {}
+                SightingVerdict::FalsePositive => false_positive = false_positive.max(report.judged),
+                SightingVerdict::Expired => expired = expired.max(report.judged),
+            }
+        }
+
+        let (verdict, at) = prevailing(false_positive, expired);
+        Self { verdict, at }
+    }
+
+    /// When a report stops being valid. An expiry sighting ends the reports that precede it.
+    fn validity_end(self, report: &IndicatorReport) -> u32 {
+        match self.verdict {
+            SightingVerdict::Expired if report.seen <= self.at => report.until.min(self.at),
+            _ => report.until,
+        }
+    }
+}
+
 /// Assesses a value from the reports visible to a reader. An anonymous report has no reporter, and adds no source.
 pub fn assess(reports: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone, now: u64) -> ValueAssessment {
-    let mut false_positive = 0_u32;
-    let mut expired = 0_u32;
-    for (_, report) in reports.clone() {
-        let newest = match report.verdict {
-            SightingVerdict::Undisputed => continue,
-            SightingVerdict::FalsePositive => &mut false_positive,
-            SightingVerdict::Expired => &mut expired,
-        };
-        *newest = report.judged.max(*newest);
-    }
-    let (verdict, judged) = prevailing(false_positive, expired);
-    // An expiry sighting ends the reports that precede it.
-    let end = |report: &IndicatorReport| match verdict {
-        SightingVerdict::Expired if report.seen <= judged => report.until.min(judged),
-        _ => report.until,
-    };
+    let sightings = CombinedVerdict::from_reports(reports.clone().map(|(_, report)| report));
     let time = compact(now);
-    let is_valid = |report: &IndicatorReport| (report.from..end(report)).contains(&time);
+    let is_valid = |report: &IndicatorReport| (report.from..sightings.validity_end(report)).contains(&time);
 
-    let mut it =
+    // Each report is valid now, starts later, or has ended.
+    let mut assessment =
         ValueAssessment { seen: 0, recent: 0, sources: 0, hubs: 0, ages: false, invalid: None, now, next_turn: NEVER };
     let mut has_valid = false;
     let mut next_start = NEVER;
     let mut last_end = 0_u32;
     for (_, report) in reports.clone() {
+        let end = sightings.validity_end(&report);
         if is_valid(&report) {
             has_valid = true;
-            it.seen = it.seen.max(report.seen.into());
-            it.recent = it.recent.max(report.recent().into());
-            it.ages |= report.ages;
-            it.next_turn = it.next_turn.min(end(&report));
-        } else if time < end(&report) {
+            assessment.seen = assessment.seen.max(report.seen.into());
+            assessment.recent = assessment.recent.max(report.recent().into());
+            assessment.ages |= report.ages;
+            assessment.next_turn = assessment.next_turn.min(end);
+        } else if time < end {
             next_start = next_start.min(report.from);
         } else {
-            last_end = last_end.max(end(&report));
+            last_end = last_end.max(end);
         }
     }
-    it.next_turn = it.next_turn.min(next_start);
-    it.invalid = match verdict {
-        SightingVerdict::FalsePositive => Some(ExclusionReason::ReportedFalsePositive(judged.into())),
+    assessment.next_turn = assessment.next_turn.min(next_start);
+
+    // A false positive overrides every report. Otherwise one valid report is enough.
+    assessment.invalid = match sightings.verdict {
+        SightingVerdict::FalsePositive => Some(ExclusionReason::ReportedFalsePositive(sightings.at.into())),
         _ if has_valid => None,
         _ if next_start != NEVER => Some(ExclusionReason::NotYetValid(next_start.into())),
-        SightingVerdict::Expired if last_end == judged => Some(ExclusionReason::ReportedExpired(judged.into())),
+        SightingVerdict::Expired if last_end == sightings.at => {
+            Some(ExclusionReason::ReportedExpired(sightings.at.into()))
+        }
         _ => Some(ExclusionReason::Expired(last_end.into())),
     };
+
     if has_valid {
-        let oldest = if it.ages { it.seen.saturating_sub(DecayModel::DEFAULT.lifetime_s() as u64) } else { 0 };
-        let counted = reports.filter(|(_, report)| is_valid(report) && u64::from(report.seen) >= oldest);
-        let reporters = counted.clone().filter_map(|(reporter, _)| reporter);
-        it.hubs = count_distinct(reporters.clone().map(|reporter| reporter.hub)).max(1);
-        // A publisher can name any creator, so one hub alone must not raise a score.
-        it.sources = count_distinct(reporters.map(|reporter| reporter.source)).clamp(1, it.hubs);
-        // A sighting is never a copy, so it gives a hub that only relays a report a voice of its own.
-        if it.sources < it.hubs && counted.clone().any(|(_, report)| report.is_sighted) {
-            it.sources += 1;
-        }
+        assessment.count_sources(reports.filter(|(_, report)| is_valid(report)));
     }
-    it
+    assessment
 }
 
 /// Counts distinct items. Allocates nothing for a single one, the usual case.
@@ -127,6 +143,22 @@ fn count_distinct<T: Copy + Eq>(mut items: impl Iterator<Item = T>) -> u8 {
 }
 
 impl ValueAssessment {
+    /// Sets `hubs` and `sources` from the valid reports, except those that are a full lifetime older than the newest.
+    fn count_sources(&mut self, valid: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone) {
+        let oldest = if self.ages { self.seen.saturating_sub(DecayModel::DEFAULT.lifetime_s() as u64) } else { 0 };
+        let mut counted = valid.filter(|(_, report)| u64::from(report.seen) >= oldest);
+        let reporters = counted.clone().filter_map(|(reporter, _)| reporter);
+        self.hubs = count_distinct(reporters.clone().map(|reporter| reporter.hub)).max(1);
+
+        // A publisher can name any creator, so one hub alone must not raise a score.
+        self.sources = count_distinct(reporters.map(|reporter| reporter.source)).clamp(1, self.hubs);
+
+        // A sighting is never a copy, so it makes a hub that only relays a report count as a source.
+        if self.sources < self.hubs && counted.any(|(_, report)| report.is_sighted) {
+            self.sources += 1;
+        }
+    }
+
     /// Its score from 0 to 100.
     pub fn score(&self) -> u8 {
         self.score_by(&DecayModel::DEFAULT).round() as u8
@@ -161,12 +193,17 @@ impl ValueAssessment {
 
     /// The earliest time after the assessed one at which the clock alone may change [`Self::exclusion`].
     pub fn changes_at(&self, min_score: u8) -> Option<u64> {
-        let falls = (self.ages && min_score > 0 && self.exclusion(min_score).is_none()).then(|| {
-            // Scores are rounded.
-            let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base(self.sources);
-            self.seen.saturating_add(DecayModel::DEFAULT.age_s_at(remaining)).max(self.now).saturating_add(1)
-        });
-        falls.into_iter().chain((self.next_turn != NEVER).then_some(u64::from(self.next_turn))).min()
+        let validity_change = if self.next_turn == NEVER { None } else { Some(u64::from(self.next_turn)) };
+        let can_fall_below_minimum = self.ages && min_score > 0 && self.exclusion(min_score).is_none();
+        if !can_fall_below_minimum {
+            return validity_change;
+        }
+
+        // Scores are rounded.
+        let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base(self.sources);
+        let falls_at =
+            self.seen.saturating_add(DecayModel::DEFAULT.age_s_at(remaining)).max(self.now).saturating_add(1);
+        Some(falls_at.min(validity_change.unwrap_or(u64::MAX)))
     }
 }
 

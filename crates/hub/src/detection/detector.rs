@@ -63,12 +63,17 @@ struct DisputedObjects {
     digests: BTreeMap<ObjectUuid, u64>,
 }
 
-/// The detection indicators of an object, sorted by value, and its source.
-struct ObjectReports(Box<[(Box<str>, ObjectUuid, IndicatorReport)]>, ObjectSource);
+/// The detection indicators of an object, and its source.
+struct ObjectReports {
+    /// Each value with the UUID and the report of its indicator, sorted by value.
+    by_value: Box<[(Box<str>, ObjectUuid, IndicatorReport)]>,
+    source: ObjectSource,
+}
 
 impl Memo for ObjectReports {
     fn bytes(&self) -> usize {
-        size_of_val(&*self.0) + self.0.iter().map(|(value, ..)| value.len()).sum::<usize>() + self.1.bytes()
+        let texts: usize = self.by_value.iter().map(|(value, ..)| value.len()).sum();
+        size_of_val(&*self.by_value) + texts + self.source.bytes()
     }
 }
 
@@ -86,7 +91,7 @@ struct SourceCache {
 impl<'a> IndicatorAssessor<'a> {
     /// Creates an assessor without a minimum score.
     pub fn new(reader: &Reader<'a>, sightings: &'a SightingService) -> Result<Self, StoreError> {
-        let mut detector = Self {
+        let mut assessor = Self {
             reader: reader.of_all_formats(),
             sightings,
             guard: sightings.publisher.benign.guard(),
@@ -100,13 +105,17 @@ impl<'a> IndicatorAssessor<'a> {
             sources: RefCell::default(),
             grouper: RefCell::new(reader.source_grouper()),
         };
+
+        // A false positive or expiry applies to its value in every object, so collect the disputed values first.
         for object in sightings.disputed_objects()? {
-            let Some(source) = detector.source(&object)? else { continue };
-            let is_disputed = |uuid: &ObjectUuid| source.sighted.get(uuid).is_some_and(|it| it.is_dispute());
-            let disputed = source.reports.0.iter().filter(|(_, uuid, _)| is_disputed(uuid));
-            detector.disputed.extend(disputed.map(|(value, ..)| value.clone()));
+            let Some(source) = assessor.source(&object)? else { continue };
+            for (value, attribute, _) in &source.reports.by_value {
+                if source.sighted.get(attribute).is_some_and(|times| times.is_dispute()) {
+                    assessor.disputed.insert(value.clone());
+                }
+            }
         }
-        Ok(detector)
+        Ok(assessor)
     }
 
     /// Looks up every value in all visible objects, so that scores are complete.
@@ -134,14 +143,17 @@ impl<'a> IndicatorAssessor<'a> {
         handle: Option<&ObjectHandle>,
         indicators: &[Indicator],
     ) -> Result<Vec<DetectionDecision>, StoreError> {
-        let sighted = handle.map(|handle| self.sighted(handle)).transpose()?;
-        let stored = handle.map_or(Ok(UnixSeconds(self.now)), |handle| self.reader.reported_at(handle))?;
+        let (sightings, stored) = match handle {
+            Some(handle) => (self.sighted(handle)?, self.reader.reported_at(handle)?),
+            None => (HashMap::new(), UnixSeconds(self.now)),
+        };
+
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
             let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.values_to_look_up(indicator)).collect();
             self.look_up(values.iter().flatten().map(|value| &**value))?;
             for (indicator, values) in batch.iter().zip(&values) {
-                let sighted = sighted.as_ref().and_then(|sighted| sighted.get(&indicator.uuid)).copied();
+                let sighted = sightings.get(&indicator.uuid).copied();
                 let report = IndicatorReport::of(indicator, stored).with(sighted.unwrap_or_default());
                 decisions.push(self.decision(indicator, report, values));
             }
@@ -159,7 +171,8 @@ impl<'a> IndicatorAssessor<'a> {
         &self,
         indicators: impl Iterator<Item = &'i Indicator>,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let values: BTreeSet<Box<str>> = indicators.filter(|it| it.to_detect).flat_map(values_of).collect();
+        let values: BTreeSet<Box<str>> =
+            indicators.filter(|indicator| indicator.to_detect).flat_map(values_of).collect();
         let values: Vec<&str> = values.iter().map(|value| &**value).collect();
         let mut objects = BTreeSet::new();
         for batch in values.chunks(LOOKUP_BATCH) {
@@ -173,9 +186,9 @@ impl<'a> IndicatorAssessor<'a> {
         let disputes = self.disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
         let mut bytes: Vec<u8> =
             [disputes, self.guard.generation(), self.min_score.into()].map(u64::to_be_bytes).concat();
-        for (uuid, it) in BTreeMap::from_iter(self.sightings.summaries(&self.reader, handle)?) {
+        for (uuid, times) in BTreeMap::from_iter(self.sightings.summaries(&self.reader, handle)?) {
             bytes.extend(uuid.0);
-            bytes.extend([it.seen, it.false_positive, it.expired].into_iter().flat_map(u32::to_be_bytes));
+            bytes.extend([times.seen, times.false_positive, times.expired].into_iter().flat_map(u32::to_be_bytes));
         }
         Ok(digest(&bytes))
     }
@@ -186,6 +199,7 @@ impl<'a> IndicatorAssessor<'a> {
         if !all.is_empty() && !self.reader.visibility(handle)?.grant().is_some_and(|grant| grant.shows_all()) {
             return self.sightings.summaries(&self.reader, handle);
         }
+
         let organisation = &self.reader.principal().organisation;
         Ok(all
             .into_iter()
@@ -193,24 +207,36 @@ impl<'a> IndicatorAssessor<'a> {
             .collect())
     }
 
+    /// Decides on one indicator from its own report and from the cached assessments of its `values` in all visible
+    /// objects.
     fn decision(&self, indicator: &Indicator, report: IndicatorReport, values: &[Box<str>]) -> DetectionDecision {
         let alone = assess([(None, report)].into_iter(), self.now);
         let assessed = self.assessed.borrow();
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
-        // Another report of the value does not extend this report's validity. A composite value gets the score of its weaker part.
-        let weakest = of_values.clone().min_by_key(|it| (it.exclusion(0).is_none(), it.score()));
-        let is_disputed =
-            |it: &ValueAssessment| matches!(it.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_)));
-        let assessment = weakest.filter(|it| report.is_valid(self.now) || is_disputed(it)).unwrap_or(alone);
-        let benign = indicator.to_detect.then(|| self.guard.check_indicator(indicator)).flatten();
-        let exclusion = match (indicator.to_detect, &benign) {
-            (false, _) => Some(ExclusionReason::NotForDetection),
-            (true, Some(_)) => Some(ExclusionReason::Benign),
-            (true, None) => assessment.exclusion(self.min_score),
+
+        // A composite value gets the score of its weaker part. Another report of the value does not extend this report's
+        // validity, but a false positive always counts.
+        let weakest = of_values.clone().min_by_key(|part| (part.exclusion(0).is_none(), part.score()));
+        let assessment = match weakest {
+            Some(part) if report.is_valid(self.now) => part,
+            Some(part) if matches!(part.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_))) => part,
+            _ => alone,
         };
-        let turns = of_values.chain([assessment]).map(|it| it.changes_at(self.min_score));
-        let changes_at = turns.chain([alone.changes_at(0)]).flatten().min().filter(|_| indicator.to_detect);
-        DetectionDecision { exclusion, score: assessment.score(), changes_at, assessment, benign }
+        let score = assessment.score();
+
+        if !indicator.to_detect {
+            let exclusion = Some(ExclusionReason::NotForDetection);
+            return DetectionDecision { exclusion, score, changes_at: None, assessment, benign: None };
+        }
+
+        let benign = self.guard.check_indicator(indicator);
+        let exclusion =
+            if benign.is_some() { Some(ExclusionReason::Benign) } else { assessment.exclusion(self.min_score) };
+
+        // The decision holds until any of the assessments changes, or the report itself starts or ends.
+        let changes = of_values.chain([assessment]).filter_map(|part| part.changes_at(self.min_score));
+        let changes_at = changes.chain(alone.changes_at(0)).min();
+        DetectionDecision { exclusion, score, changes_at, assessment, benign }
     }
 
     fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
@@ -231,6 +257,7 @@ impl<'a> IndicatorAssessor<'a> {
         if assessed.len() > CACHED_VALUES_MAX {
             assessed.clear();
         }
+
         let missing: BTreeSet<&str> = values.filter(|value| !assessed.contains_key(*value)).collect();
         let missing = Vec::from_iter(missing);
         for (value, objects) in missing.iter().zip(self.candidates(&missing)?) {
@@ -244,6 +271,7 @@ impl<'a> IndicatorAssessor<'a> {
         if values.is_empty() {
             return Ok(Vec::new());
         }
+
         let terms: Vec<SearchTerm> = values.iter().map(|value| SearchTerm::Exact((*value).to_owned())).collect();
         let found = self.sightings.catalog.candidates_each(&terms)?;
         let scan = |term: SearchTerm| -> Result<BTreeSet<ObjectUuid>, StoreError> {
@@ -259,14 +287,19 @@ impl<'a> IndicatorAssessor<'a> {
         for object in objects {
             let Some(source) = self.source(object)? else { continue };
             let known = reports.len();
-            let first = source.reports.0.partition_point(|(held, ..)| &**held < value);
-            for (_, uuid, report) in source.reports.0.iter().skip(first).take_while(|(held, ..)| &**held == value) {
+            let by_value = &source.reports.by_value;
+            let first = by_value.partition_point(|(other, ..)| &**other < value);
+            for (_, uuid, report) in by_value.iter().skip(first).take_while(|(other, ..)| &**other == value) {
                 let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
                 reports.push((holders.len(), report.with(self.false_positives.with(sighted, &self.reader, value))));
             }
-            holders.extend((reports.len() > known).then_some(source));
+            if reports.len() > known {
+                holders.push(source);
+            }
         }
-        let groups = self.grouper.borrow_mut().group(&Vec::from_iter(holders.iter().map(|it| &it.reports.1)));
+
+        let groups =
+            self.grouper.borrow_mut().group(&Vec::from_iter(holders.iter().map(|holder| &holder.reports.source)));
         let reported = reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
         Ok((!reports.is_empty()).then(|| assess(reported, self.now)))
     }
@@ -280,8 +313,9 @@ impl<'a> IndicatorAssessor<'a> {
         if cache.reports > CACHED_REPORTS_MAX {
             *cache = SourceCache::default();
         }
+
         let source = self.read_source(object)?.map(Rc::new);
-        cache.reports += 1 + source.as_ref().map_or(0, |source| source.reports.0.len());
+        cache.reports += 1 + source.as_ref().map_or(0, |source| source.reports.by_value.len());
         cache.sources.insert(*object, source.clone());
         Ok(source)
     }
@@ -291,43 +325,58 @@ impl<'a> IndicatorAssessor<'a> {
         let reader = self.reader.for_related_objects().unmarked();
         let Some(handle) = reader.current(object)? else { return Ok(None) };
         let reported = reader.reported_at(&handle)?;
-        let make = |authorised: AuthorisedView| {
-            let view = authorised.view();
-            let all = indicators(self.sightings.catalog.formats.schema(&view.share().media_type), view);
-            let mut reports = Vec::new();
-            let all = all.inspect(|indicator| {
-                if indicator.to_detect {
-                    let report = IndicatorReport::of(indicator, reported);
-                    reports.extend(values_of(indicator).into_iter().map(|value| (value, indicator.uuid, report)));
-                }
-            });
-            let source = ObjectSource::of_indicators(authorised.handle(), authorised.grant(), all);
-            reports.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-            Some(ObjectReports(reports.into(), source))
-        };
+
+        let make = |authorised: AuthorisedView| Some(self.collect_reports(&authorised, reported));
         let Some(reports) = reader.derive(&handle, make)? else { return Ok(None) };
         Ok(Some(ReportSource { reports, sighted: self.sightings.summaries(&reader, &handle)? }))
     }
 
+    /// Collects a report for each value of the visible indicators that are marked for detection.
+    fn collect_reports(&self, authorised: &AuthorisedView, reported: UnixSeconds) -> ObjectReports {
+        let view = authorised.view();
+        let schema = self.sightings.catalog.formats.schema(&view.share().media_type);
+
+        // One pass over the indicators yields both the reports and the source.
+        let mut reports = Vec::new();
+        let all = indicators(schema, view).inspect(|indicator| {
+            if indicator.to_detect {
+                let report = IndicatorReport::of(indicator, reported);
+                reports.extend(values_of(indicator).into_iter().map(|value| (value, indicator.uuid, report)));
+            }
+        });
+        let source = ObjectSource::of_indicators(authorised.handle(), authorised.grant(), all);
+
+        reports.sort_unstable_by(|(one, ..), (other, ..)| one.cmp(other));
+        ObjectReports { by_value: reports.into(), source }
+    }
+
+    /// The objects that may hold a disputed value, each with a digest that changes when those disputes do. Computed
+    /// once.
     fn disputes(&self) -> Result<&DisputedObjects, StoreError> {
         if let Some(disputes) = self.disputes.get() {
             return Ok(disputes);
         }
+
+        // First, the values of current attributes with a false-positive or expiry sighting. Digests are summed, so
+        // that their order does not matter.
         let mut disputes = DisputedObjects::default();
         let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
         for batch in values.chunks(LOOKUP_BATCH) {
             for (value, objects) in batch.iter().zip(self.candidates(batch)?) {
-                let state = self.assess_in(value, &objects)?.map(|it| (it.exclusion(0), it.changes_at(0)));
+                let state = self
+                    .assess_in(value, &objects)?
+                    .map(|assessment| (assessment.exclusion(0), assessment.changes_at(0)));
                 // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
-                let state = digest(format!("{state:?}").as_bytes());
+                let state_digest = digest(format!("{state:?}").as_bytes());
                 for object in &objects {
                     let sum = disputes.digests.entry(*object).or_default();
-                    *sum = sum.wrapping_add(state);
+                    *sum = sum.wrapping_add(state_digest);
                 }
                 disputes.objects.extend(objects);
             }
         }
 
+        // Then the stored false positives, which outlive their attributes.
         for (object, sightings) in self.sightings.reported_objects(&self.reader, &self.false_positives)? {
             let sum = disputes.digests.entry(object).or_default();
             for sighting in sightings {
@@ -335,6 +384,7 @@ impl<'a> IndicatorAssessor<'a> {
             }
             disputes.objects.insert(object);
         }
+
         Ok(self.disputes.get_or_init(|| disputes))
     }
 }

@@ -143,5 +143,7 @@ fn an_expiry_sighting_ends_earlier_reports() {
 #[test]
 fn a_minimum_is_a_whole_number_up_to_100() {
     assert_eq!(["0", "100"].map(min_score), [Ok(0), Ok(100)]);
-    assert!(["101", "-1", "0.5", ""].into_iter().all(|text| min_score(text).is_err()));
+    for text in ["101", "-1", "0.5", ""] {
+        assert!(matches!(min_score(text), Err(message) if message.contains("a whole number from 0 to 100")));
+    }
 }

@@ -21,29 +21,34 @@ use crate::log::records::LeafMaker;
 use crate::policy::error::PolicyError;
 
 /// How often to check for a missing policy bundle or a changed log.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
+const CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// How often peers are asked for a policy bundle. Roster requests share the same rate limit.
-const ASK_PERIOD: Duration = Duration::from_secs(5);
+const FETCH_PERIOD: Duration = Duration::from_secs(5);
 /// How often the cached history is updated, so that a start reads little of the log.
 const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 
-/// Watches the roster and the log.
+/// Keeps the policy in force in line with the roster and the log, and fetches a missing consortium bundle. Runs
+/// until dropped.
 pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
     let mut rosters = policy.membership.changes();
     let mut gate_was_open = false;
-    let mut asked = None::<Instant>;
-    let mut read = Instant::now();
+    let mut last_fetch = None::<Instant>;
+    let mut last_history_update = Instant::now();
+
     loop {
-        let roster_is_new = tokio::time::timeout(LOOK_PERIOD, rosters.changed()).await.is_ok();
+        let roster_is_new = tokio::time::timeout(CHECK_PERIOD, rosters.changed()).await.is_ok();
         let gate_is_open = policy.log.writer.status().gate_open;
-        // The log may have been recovered from peers during the start-up check.
+
+        // Also check when the log's write gate opens or closes: the start-up check may have recovered the log from peers.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
-            let settled = cresset_tasks::block_in_place(|| settle(&policy));
-            let may_ask = roster_is_new || asked.is_none_or(|asked| asked.elapsed() >= ASK_PERIOD);
-            if let Err(PolicyError::ConsortiumMissing(bundle)) = settled
-                && may_ask
+            let applied = cresset_tasks::block_in_place(|| settle(&policy));
+
+            // Peers limit the rate of requests, so ask again only after a pause.
+            let may_fetch = roster_is_new || last_fetch.is_none_or(|time| time.elapsed() >= FETCH_PERIOD);
+            if let Err(PolicyError::ConsortiumMissing(bundle)) = applied
+                && may_fetch
             {
-                asked = Some(Instant::now());
+                last_fetch = Some(Instant::now());
                 if distribution::fetch(&policy, &network, &bundle).await {
                     // A remaining error is kept and retried.
                     let _ = cresset_tasks::block_in_place(|| settle(&policy));
@@ -51,8 +56,10 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
             }
         }
         gate_was_open = gate_is_open;
-        if read.elapsed() >= HISTORY_PERIOD {
-            read = Instant::now();
+
+        // Reading the history updates its cache, so that the next start reads little of the log.
+        if last_history_update.elapsed() >= HISTORY_PERIOD {
+            last_history_update = Instant::now();
             if let Err(error) = cresset_tasks::block_in_place(|| history::logged(&policy.store, &policy.log.id)) {
                 tracing::error!(%error, "the log cannot be read for changes of the policy");
             }
@@ -66,26 +73,27 @@ pub fn settle(policy: &PolicyService) -> Result<(), PolicyError> {
     settle_alone(policy, &policy.turn.write())
 }
 
-pub(super) fn settle_alone(policy: &PolicyService, alone: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
-    let settled = try_to_settle(policy, alone);
-    if let Err(fault) = &settled {
+pub(super) fn settle_alone(policy: &PolicyService, write_guard: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
+    let result = try_to_settle(policy, write_guard);
+    if let Err(fault) = &result {
         let known = policy.in_force.write().fault.replace(fault.clone());
         if known.is_none_or(|known| known.to_string() != fault.to_string()) {
             tracing::warn!(%fault, "cannot apply the required policy");
         }
     }
-    settled
+    result
 }
 
-fn try_to_settle(policy: &PolicyService, alone: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
+fn try_to_settle(policy: &PolicyService, write_guard: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
     if matches!(policy.fault(), Some(PolicyError::Unsure)) && policy.log.writer.status().outstanding > 0 {
         return Err(PolicyError::Unsure);
     }
+
     let selection = selection::wanted(&policy.store, &policy.log.id, &policy.membership)?;
     let known = policy.current();
     let engine = if selection.is(known.bundles()) { known } else { Arc::new(selection.engine()?) };
     if !selection::is_logged(&policy.store, &policy.log.id, &engine)? {
-        return log_and_enact(policy, alone, &selection, engine, policy.log.now());
+        return log_and_enact(policy, write_guard, &selection, engine, policy.log.now());
     }
     enact(policy, &selection, engine);
     Ok(())
@@ -94,7 +102,7 @@ fn try_to_settle(policy: &PolicyService, alone: &PolicyWriteGuard<'_>) -> Result
 /// Logs the new policy and applies it, with no decision in between.
 pub(super) fn log_and_enact(
     policy: &PolicyService,
-    _alone: &PolicyWriteGuard<'_>,
+    _write_guard: &PolicyWriteGuard<'_>,
     selection: &PolicyBundleSelection,
     engine: Arc<Engine>,
     at: UnixSeconds,
@@ -102,6 +110,8 @@ pub(super) fn log_and_enact(
     if !policy.log.writer.status().gate_open {
         return Err(PolicyError::NotLogged);
     }
+
+    // The change takes effect only once its log entry is durable.
     let answer = append(policy, &engine, at).map_err(|_| PolicyError::NotLogged)?;
     if !is_durable(&answer) {
         tracing::warn!(?answer, "cannot log a policy change");
@@ -112,6 +122,7 @@ pub(super) fn log_and_enact(
         policy.in_force.write().fault = Some(PolicyError::Unsure);
         return Err(PolicyError::Unsure);
     }
+
     tracing::info!(bundles = ?engine.bundles(), "applied a new policy");
     enact(policy, selection, engine);
     Ok(())

@@ -31,11 +31,11 @@ pub(super) async fn fetch(policy: &PolicyService, network: &NetworkHandle, diges
 /// Stores a peer's response if it is the requested bundle.
 pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
     let bundle = PolicyBundle::from_bytes(bytes).ok();
-    let is_it = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
-    if is_it {
+    let is_requested = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
+    if is_requested {
         store.policies.put_policy(digest, bytes)?;
     }
-    Ok(is_it)
+    Ok(is_requested)
 }
 
 /// Serves the consortium's policy bundle. National bundles are never served.

@@ -35,6 +35,7 @@ pub enum PolicyError {
 }
 
 impl Diagnostic for PolicyError {
+    /// Tells the operator why nothing is released, and what to do about it.
     fn problem(&self) -> Problem {
         match self {
             Self::ConsortiumMissing(bundle) => Problem::hinted(

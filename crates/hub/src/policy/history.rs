@@ -38,7 +38,11 @@ pub struct LoggedPolicyChange {
 impl LoggedPolicyChange {
     /// Reads a POLICY leaf; `None` for any other.
     pub(super) fn read(log: &LogId, entry: &Entry, index: Option<LeafIndex>) -> Option<Self> {
-        let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Policy)?;
+        if entry.leaf.kind != LeafKind::Policy {
+            return None;
+        }
+
+        let opening = entry.opening.as_ref()?;
         match PublicShare::decode(&entry.leaf, log, &opening.share) {
             Ok(PublicShare::Policy(share)) => {
                 Some(Self { index, at: entry.leaf.time, bundles: share.bundles, engine: share.engine })
@@ -99,6 +103,7 @@ pub(super) fn changed_since(
     let is_queued = !store.queued_entries(LeafKind::Policy)?.is_empty();
     let size = store.logs.log_size(log)?;
     let Some(known) = known.filter(|known| !is_queued && *known <= size) else { return Ok((size, true)) };
+
     let mut at = known.0;
     while at < size.0 {
         let entries = store.logs.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
@@ -138,31 +143,42 @@ impl LogGenerations {
 
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
 pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
-    let name = format!("policy/history/{log}");
+    let cache_key = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;
-    let row = store.cursors.cursor(&name)?;
-    let known = row.and_then(|bytes| codec::decode::<CachedPolicyHistory>(&bytes, HISTORY_BYTES_MAX).ok());
     let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
-    let known = known.filter(|known| known.size <= size && root_at(known.size).is_ok_and(|root| root == known.root));
-    let (mut at, mut changes) = known.map_or((0, Vec::new()), |known| (known.size.0, known.changes));
-    if at == size.0 {
+
+    // Continue from the cache only if the log still begins with the same leaves. A restore may have replaced them.
+    let mut next_index = 0;
+    let mut changes = Vec::new();
+    if let Some(row) = store.cursors.cursor(&cache_key)?
+        && let Ok(cached) = codec::decode::<CachedPolicyHistory>(&row, HISTORY_BYTES_MAX)
+        && cached.size <= size
+        && root_at(cached.size).is_ok_and(|root| root == cached.root)
+    {
+        next_index = cached.size.0;
+        changes = cached.changes;
+    }
+    if next_index == size.0 {
         return Ok(changes);
     }
-    while at < size.0 {
-        let entries = store.logs.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
+
+    while next_index < size.0 {
+        let entries = store.logs.entries(log, next_index..(next_index + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() {
             return Err(StoreError::Inconsistent { what: "log" });
         }
         for entry in entries {
-            changes.extend(LoggedPolicyChange::read(log, &entry, Some(LeafIndex(at))));
-            at += 1;
+            changes.extend(LoggedPolicyChange::read(log, &entry, Some(LeafIndex(next_index))));
+            next_index += 1;
         }
     }
+
+    // Keep only the newest changes, so that the cached row stays within its size limit.
     changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
     let history = CachedPolicyHistory { size, root: root_at(size)?, changes };
     if !store.is_read_only() {
-        store.cursors.set_cursor(&name, &codec::encode(&history))?;
+        store.cursors.set_cursor(&cache_key, &codec::encode(&history))?;
     }
     Ok(history.changes)
 }

@@ -37,17 +37,22 @@ pub enum PolicyChangeOutcome<T> {
 pub fn adopt(
     policy: &PolicyService,
     proposal: &NationalPolicyProposal,
-    word: &OperatorApproval,
+    approval: &OperatorApproval,
 ) -> Result<PolicyChangeOutcome<PolicyBundle>, AdoptionError> {
     let _changing = policy.change.lock();
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
-    let (adopted, _) = adopted(policy)?;
+
+    // The version must exceed every one that was ever in force, including those that were rolled back.
+    let adopted = adopted(policy)?.bundles;
     let mut newest = 0;
     for digest in adopted.iter().flatten() {
-        newest = newest.max(stored(&policy.store, digest)?.map_or(0, |bundle| bundle.version));
+        if let Some(earlier) = stored(&policy.store, digest)? {
+            newest = newest.max(earlier.version);
+        }
     }
     let version = proposal.version.unwrap_or(newest.saturating_add(1));
     let bundle = PolicyBundle::overlay(&proposal.name, version, Layer::National, &proposal.policies);
+
     if let Some(Some(in_force)) = adopted.last()
         && stored(&policy.store, in_force)?.is_some_and(|in_force| in_force.policies == bundle.policies)
     {
@@ -60,14 +65,17 @@ pub fn adopt(
     if bytes.len() > BUNDLE_BYTES_MAX {
         return Err(AdoptionError::TooLarge(bytes.len()));
     }
+
+    // The bundle must load on top of the lower layers. If it lifts a second-person rule, it needs two operators.
     let selection = PolicyBundleSelection { consortium, national: Some(bundle.clone()) };
     let engine = selection.engine()?;
-    if let Some(until) = second_approval_deadline(policy, &engine, word)? {
+    if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
+
     // Store the policy bundle before the log refers to it.
     selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
-    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
+    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
 }
 
@@ -76,7 +84,7 @@ pub fn adopt(
 fn second_approval_deadline(
     policy: &PolicyService,
     engine: &Engine,
-    word: &OperatorApproval,
+    approval: &OperatorApproval,
 ) -> Result<Option<UnixSeconds>, AdoptionError> {
     if engine.keeps_second_person(&policy.current()) {
         return Ok(None);
@@ -84,8 +92,9 @@ fn second_approval_deadline(
     if !policy.second_person.counts(SignInMethod::UnixUser) {
         return Err(AdoptionError::UnixUsersDoNotCount);
     }
+
     let about = engine.bundles().iter().map(PolicyDigest::to_string).collect();
-    match policy.operators.say(OperatorApproval { about, ..word.clone() }) {
+    match policy.operators.say(OperatorApproval { about, ..approval.clone() }) {
         TwoPersonOutcome::First { until } => Ok(Some(until)),
         TwoPersonOutcome::Both { .. } => Ok(None),
     }
@@ -101,37 +110,54 @@ pub fn try_out(policy: &PolicyService, policies: &str) -> Result<Engine, Adoptio
 /// Restores the previous national policy bundle, or none if the current one was the first.
 pub fn roll_back(
     policy: &PolicyService,
-    word: &OperatorApproval,
+    approval: &OperatorApproval,
 ) -> Result<PolicyChangeOutcome<Option<PolicyBundle>>, AdoptionError> {
     let _changing = policy.change.lock();
-    let (adopted, missing) = adopted(policy)?;
-    let now = adopted.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
-    let first = adopted.iter().position(|digest| *digest == Some(now)).unwrap_or(0);
-    let before = match (first.checked_sub(1).and_then(|before| adopted.get(before).copied()), missing) {
-        (Some(Some(digest)), _) => Some(stored(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?),
-        (Some(None), _) | (None, None) => None,
-        (None, Some(origin)) => return Err(PolicyError::HistoryMissing(origin).into()),
+    let AdoptionHistory { bundles, missing_log } = adopted(policy)?;
+    let current = bundles.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
+
+    // Return to the state before the current bundle's first adoption, so that repeated rollbacks keep going back.
+    let preceding_change = bundles.iter().take_while(|digest| **digest != Some(current)).last();
+    if preceding_change.is_none()
+        && let Some(log) = missing_log
+    {
+        return Err(PolicyError::HistoryMissing(log).into());
+    }
+    let previous = match preceding_change.copied().flatten() {
+        Some(digest) => Some(stored(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?),
+        None => None,
     };
+
+    // Like an adoption, a rollback needs two operators if it lifts a second-person rule.
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
-    let selection = PolicyBundleSelection { consortium, national: before.clone() };
+    let selection = PolicyBundleSelection { consortium, national: previous.clone() };
     let engine = selection.engine()?;
-    if let Some(until) = second_approval_deadline(policy, &engine, word)? {
+    if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
-    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
-    Ok(PolicyChangeOutcome::Done(before))
+
+    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), approval.at)?;
+    Ok(PolicyChangeOutcome::Done(previous))
 }
 
-/// The national bundle after each policy change in all generations, oldest first, and the generation that this disk
-/// lacks, if any.
-fn adopted(policy: &PolicyService) -> Result<(Vec<Option<PolicyDigest>>, Option<String>), StoreError> {
+/// The national policies that were in force, in all log generations.
+struct AdoptionHistory {
+    /// The national bundle after each policy change, if there was one, oldest first.
+    bundles: Vec<Option<PolicyDigest>>,
+    /// The earlier log generation that this disk lacks, if any.
+    missing_log: Option<String>,
+}
+
+fn adopted(policy: &PolicyService) -> Result<AdoptionHistory, StoreError> {
     let LogGenerations { logs, missing } = LogGenerations::until(&policy.store, &policy.log.id)?;
-    let mut adopted = Vec::new();
-    for before in logs.iter().skip(1).rev() {
-        adopted.extend(history::logged(&policy.store, before)?);
+    let mut all_changes = Vec::new();
+    for earlier_log in logs.iter().skip(1).rev() {
+        all_changes.extend(history::logged(&policy.store, earlier_log)?);
     }
-    adopted.extend(history::changes(&policy.store, &policy.log.id)?);
-    Ok((adopted.iter().map(|change| change.national(policy)).collect::<Result<_, _>>()?, missing))
+    all_changes.extend(history::changes(&policy.store, &policy.log.id)?);
+
+    let bundles = all_changes.iter().map(|change| change.national(policy)).collect::<Result<_, _>>()?;
+    Ok(AdoptionHistory { bundles, missing_log: missing })
 }
 
 /// Why a national policy bundle cannot be adopted or rolled back.

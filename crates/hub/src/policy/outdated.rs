@@ -19,6 +19,7 @@ pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
         let decided = table.and_then(|table| ReleaseAudit::from_bytes(&table.audit).ok());
         decided.is_none_or(|decided| in_force.as_ref() == Some(&decided.bundles))
     })?;
+
     if taken > 0 {
         tracing::warn!(
             publishes = taken,
@@ -31,8 +32,8 @@ pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
 /// After the log is pulled back: applies its last policy, also to queued publishes, before anything is written.
 pub(crate) fn on_log_recovered(policy: &PolicyService) -> Result<(), StoreError> {
     let _changing = policy.change.lock();
-    let alone = policy.turn.write();
+    let write_guard = policy.turn.write();
     // An error is kept, and blocks releases.
-    let _ = change::settle_alone(policy, &alone);
+    let _ = change::settle_alone(policy, &write_guard);
     take_back(&policy.store, &policy.log.id)
 }

@@ -58,11 +58,20 @@ pub(super) fn wanted(
     Ok(PolicyBundleSelection { consortium, national: national(store, log, membership)? })
 }
 
+/// Loads the required policy. It blocks releases until the log names it.
+fn load_required_policy(local: &LocalLog) -> Result<ActivePolicy, PolicyError> {
+    let selection = wanted(&local.store, &local.id, &local.membership)?;
+    let engine = selection.engine()?;
+    let fault = if is_logged(&local.store, &local.id, &engine)? { None } else { Some(PolicyError::NotLogged) };
+    Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium(), fault })
+}
+
 /// Whether the log names this engine as the one in force.
 pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
     let changes = history::changes(store, log)?;
-    let is_it = |change: &LoggedPolicyChange| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
-    Ok(changes.last().is_some_and(is_it))
+    let names_engine =
+        |change: &LoggedPolicyChange| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
+    Ok(changes.last().is_some_and(names_engine))
 }
 
 pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
@@ -90,6 +99,7 @@ pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<LoggedPol
     if let Some(change) = history::changes(store, log)?.pop() {
         return Ok(Some(change));
     }
+
     let generations = LogGenerations::until(store, log)?;
     for before in generations.logs.iter().skip(1) {
         if let Some(change) = history::logged(store, before)?.pop() {
@@ -106,10 +116,12 @@ pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<
     let load = |digest: &PolicyDigest| stored(store, digest).ok().flatten();
     let above = digests.iter().skip(1).filter_map(load);
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
+
     // If the newest national policy bundle was lost with the disk, the one before it restricts readers more than none does.
     let highest = changes.iter().rev().map_while(LoggedPolicyChange::highest).find_map(load);
     let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
     bundles.extend(earlier);
+
     let consortium = bundles.iter().find(|bundle| bundle.layer == Layer::Consortium).map(PolicyBundle::digest);
     match Engine::with_bundles(&bundles) {
         Ok(engine) => Ok((engine, consortium)),
@@ -136,24 +148,19 @@ pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
 impl PolicyService {
     /// Starts with the last policy in force. An error blocks releases, not the start, so the hub still receives.
     pub fn open(local: Arc<LocalLog>, second_person: SecondPersonRule) -> Result<Self, EngineError> {
-        let store = &local.store;
-        let log = &local.id;
-        let membership = &local.membership;
-        let wanted = || {
-            let selection = wanted(store, log, membership)?;
-            let engine = selection.engine()?;
-            let fault = (!is_logged(store, log, &engine)?).then_some(PolicyError::NotLogged);
-            Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium(), fault })
+        let in_force = match load_required_policy(&local) {
+            Ok(required) => required,
+            Err(fault) => {
+                tracing::error!(%fault, "cannot apply the required policy");
+                let (engine, consortium) = last_usable(&local.store, &local.id)?;
+                ActivePolicy { engine: Arc::new(engine), consortium, fault: Some(fault) }
+            }
         };
-        let in_force = wanted().or_else(|fault: PolicyError| {
-            tracing::error!(%fault, "cannot apply the required policy");
-            let (engine, consortium) = last_usable(store, log)?;
-            Ok::<_, EngineError>(ActivePolicy { engine: Arc::new(engine), consortium, fault: Some(fault) })
-        })?;
+
         Ok(Self {
             second_person,
-            store: store.clone(),
-            membership: membership.clone(),
+            store: local.store.clone(),
+            membership: local.membership.clone(),
             log: local,
             in_force: RwLock::new(in_force),
             turn: RwLock::default(),

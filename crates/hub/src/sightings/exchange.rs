@@ -30,7 +30,7 @@ use crate::publish::{self, ExecutionOutcome};
 const PERIOD: Duration = Duration::from_secs(10);
 const DUE_MAX: usize = 10_000;
 /// Distinct audiences for sightings per hour. Each may cost an audience key, and most of those are reserved for alerts.
-const CIRCLES_MAX: usize = 16;
+const AUDIENCES_MAX: usize = 16;
 const HOUR_S: u64 = 3_600;
 
 /// Forwards sightings while the node runs.
@@ -41,13 +41,13 @@ pub async fn run(service: Arc<SightingService>) {
 
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let circles = Arc::new(Mutex::new(RecentAudiences::default()));
+    let recent_audiences = Arc::new(Mutex::new(RecentAudiences::default()));
     loop {
         tick.tick().await;
         let work = service.clone();
-        let circles = circles.clone();
-        let told = move || tell(&work, &mut circles.lock());
-        match cresset_tasks::spawn_blocking(told).await {
+        let recent_audiences = recent_audiences.clone();
+        let forward = move || tell(&work, &mut recent_audiences.lock());
+        match cresset_tasks::spawn_blocking(forward).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot forward sightings; retrying later"),
             Err(_) => tracing::error!("forwarding sightings stopped unexpectedly"),
@@ -63,10 +63,10 @@ impl RecentAudiences {
     /// Whether this audience fits the hourly limit.
     pub(super) fn admit(&mut self, roster: RosterDigest, hubs: &BTreeSet<HubId>, now: UnixSeconds) -> bool {
         self.0.retain(|_, since| now.0 < since.0.saturating_add(HOUR_S));
-        let circle = (roster, hubs.clone());
-        let fits = self.0.contains_key(&circle) || self.0.len() < CIRCLES_MAX;
+        let audience = (roster, hubs.clone());
+        let fits = self.0.contains_key(&audience) || self.0.len() < AUDIENCES_MAX;
         if fits {
-            self.0.entry(circle).or_insert(now);
+            self.0.entry(audience).or_insert(now);
         }
         fits
     }
@@ -79,61 +79,76 @@ struct SightingAudience {
     exercise: bool,
 }
 
-pub(super) fn tell(service: &SightingService, circles: &mut RecentAudiences) -> Result<(), ServiceError> {
+/// Sends the sightings that are due to the hubs that may learn of them, in batches for each audience.
+///
+/// A failure for one event or audience does not stop the others. Its sightings stay due, and an error is returned
+/// at the end.
+pub(super) fn tell(service: &SightingService, recent_audiences: &mut RecentAudiences) -> Result<(), ServiceError> {
     let due = service.store.sightings.sightings_due(DUE_MAX)?;
     if due.is_empty() {
         return Ok(());
     }
     service.publisher.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
-    let mut letters = BTreeMap::<SightingAudience, Vec<(SightingName, MarkedSighting)>>::new();
-    let mut staying = Vec::new();
-    let mut told = Ok(());
+
+    // Find the audience of each sighting, opening each event once.
+    let mut by_audience = BTreeMap::<SightingAudience, Vec<(SightingName, MarkedSighting)>>::new();
+    let mut not_forwarded = Vec::new();
+    let mut result = Ok(());
     for names in due.chunk_by(|one, next| one.event == next.event) {
-        let all = names.iter().map(|name| find(&service.store, name)).collect::<Result<Vec<_>, _>>()?;
-        let sighted = Vec::from_iter(all.iter().flatten().map(|one| SearchTerm::Element(one.sighting.attribute)));
-        let reach = match names.first().map(|name| SightingRoutes::of(service, &name.event, &sighted)).transpose() {
-            Ok(reach) => reach.unwrap_or_default(),
+        let Some(first) = names.first() else { continue };
+        let stored = names.iter().map(|name| find(&service.store, name)).collect::<Result<Vec<_>, _>>()?;
+        let sighted =
+            Vec::from_iter(stored.iter().flatten().map(|reported| SearchTerm::Element(reported.sighting.attribute)));
+        let routes = match SightingRoutes::of(service, &first.event, &sighted) {
+            Ok(routes) => routes,
             Err(error) => {
-                told = Err(error);
+                result = Err(error);
                 continue;
             }
         };
-        for (name, reported) in names.iter().zip(all) {
-            match reported.and_then(|reported| reach.letter(service, reported)) {
-                Some((audience, sighting)) => letters.entry(audience).or_default().push((*name, sighting)),
-                None => staying.push(*name),
+
+        for (name, reported) in names.iter().zip(stored) {
+            match reported.and_then(|reported| routes.letter(service, reported)) {
+                Some((audience, sighting)) => by_audience.entry(audience).or_default().push((*name, sighting)),
+                None => not_forwarded.push(*name),
             }
         }
     }
-    service.store.sightings.settle_sightings(&staying)?;
+    service.store.sightings.settle_sightings(&not_forwarded)?;
+
+    // Each new audience may cost an encryption key. Those over the hourly limit wait for a later round.
     let roster = service.membership.snapshot().roster.digest();
-    for (audience, letters) in letters {
-        if !circles.admit(roster, &audience.hubs, service.log.now()) {
+    for (audience, sightings) in by_audience {
+        if !recent_audiences.admit(roster, &audience.hubs, service.log.now()) {
             continue;
         }
-        // A failed event must not block the others.
-        for batch in letters.chunks(BATCH_MAX) {
-            told = told.and(send(service, &audience, batch));
+        for batch in sightings.chunks(BATCH_MAX) {
+            result = result.and(send(service, &audience, batch));
         }
     }
-    told
+    result
 }
 
+/// Publishes sightings as one object for exactly this audience, and marks them as no longer due.
 fn send(
     service: &SightingService,
     audience: &SightingAudience,
-    all: &[(SightingName, MarkedSighting)],
+    entries: &[(SightingName, MarkedSighting)],
 ) -> Result<(), ServiceError> {
-    let (names, sightings): (Vec<SightingName>, Vec<MarkedSighting>) = all.iter().cloned().unzip();
+    let (names, sightings): (Vec<SightingName>, Vec<MarkedSighting>) = entries.iter().cloned().unzip();
     let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
     let object = batch(uuid, service.log.now(), audience.exercise, &sightings);
+
+    // Release policy decides on each sighting, and may leave nothing to send.
     let addressing = Addressing { to: audience.hubs.clone(), only: true, ..Addressing::default() };
-    let order = PublishParameters { addressing, ..PublishParameters::default() };
+    let parameters = PublishParameters { addressing, ..PublishParameters::default() };
     let mut planned =
-        publish::plan_as_marked(&service.publisher, ParsedObject { object, warnings: Vec::new() }, &order)?;
+        publish::plan_as_marked(&service.publisher, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     planned.retain(|planned| !planned.plan.releases_nothing());
-    for outcome in publish::execute(&service.publisher, planned, &order) {
+
+    // After a temporary failure the sightings stay due. After a final refusal they are not tried again.
+    for outcome in publish::execute(&service.publisher, planned, &parameters) {
         match outcome {
             ExecutionOutcome::Published(published) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
             ExecutionOutcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
@@ -143,6 +158,7 @@ fn send(
             ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
         }
     }
+
     Ok(service.store.sightings.settle_sightings(&names)?)
 }
 
@@ -160,17 +176,18 @@ impl SightingRoutes {
     fn of(service: &SightingService, event: &ObjectUuid, sighted: &[SearchTerm]) -> Result<Self, ServiceError> {
         let newest =
             service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
-        let reach = match newest {
+        let routes = match newest {
             Some(record) if record.origin == service.me => Self::of_own(service, event, sighted),
             Some(record) => Self::of_others(service, &record, sighted),
             None => Ok(Self::default()),
         };
-        match reach {
+
+        match routes {
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => {
                 tracing::warn!(event = %event.hyphenated(), %error, "cannot forward the sightings of this event");
                 Ok(Self::default())
             }
-            reach => reach,
+            routes => routes,
         }
     }
 
@@ -183,6 +200,7 @@ impl SightingRoutes {
                 table.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, table.released_classes(at)));
             tables.push((Vec::from_iter(table.unit_classes()), Vec::from_iter(given)));
         }
+
         let recipients = |unit: usize| {
             let mut hubs = BTreeSet::new();
             for (classes, given) in &tables {
@@ -210,7 +228,7 @@ impl SightingRoutes {
         reported: ReportedSighting,
     ) -> Option<(SightingAudience, MarkedSighting)> {
         let (marking, hubs) = self.attributes.get(&reported.sighting.attribute)?;
-        let (marking, limit, is_passed_on) = match &reported.reporter {
+        let (marking, max_tlp, is_passed_on) = match &reported.reporter {
             SightingReporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
             // Forward another hub's sighting only up to TLP:GREEN, and only if that hub was sent the attribute.
             SightingReporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
@@ -218,13 +236,17 @@ impl SightingRoutes {
             }
             SightingReporter::Hub { .. } => return None,
         };
+
         let snapshot = service.membership.snapshot();
         // Also send it back to the reporting hub, because a different set of recipients would need another encryption key.
-        let hears = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
+        let is_recipient = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
         let audience =
-            SightingAudience { hubs: hubs.iter().filter(hears).copied().collect(), exercise: marking.exercise };
-        let letter = MarkedSighting { sighting: reported.sighting, is_passed_on, marking };
-        (letter.marking.tlp <= limit && !audience.hubs.is_empty()).then_some((audience, letter))
+            SightingAudience { hubs: hubs.iter().filter(is_recipient).copied().collect(), exercise: marking.exercise };
+        if marking.tlp > max_tlp || audience.hubs.is_empty() {
+            return None;
+        }
+
+        Some((audience, MarkedSighting { sighting: reported.sighting, is_passed_on, marking }))
     }
 }
 
@@ -241,6 +263,7 @@ fn attributes(
     let Some((container_index, container)) = units.clone().find(|(_, unit)| unit.kind == UnitKind::Container) else {
         return Ok(routes);
     };
+
     for (index, unit) in units.filter(|(_, unit)| unit.kind == UnitKind::Attribute) {
         let planned = part.position(index) + usize::from(index < container_index);
         routes.extend(unit.uuid.map(|uuid| (uuid, (unit.marking.merge(&container.marking), hubs(planned)))));

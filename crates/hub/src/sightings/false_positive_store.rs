@@ -90,18 +90,18 @@ impl FalsePositiveStore {
             by_organisation.entry(report.organisation).or_default().push(report);
         }
 
-        for (organisation, new) in by_organisation {
-            self.change(&organisation, |kept| {
-                let room = VALUES_MAX.saturating_sub(kept.len());
-                if new.len() > room {
+        for (organisation, added) in by_organisation {
+            self.change(&organisation, |stored| {
+                let room = VALUES_MAX.saturating_sub(stored.len());
+                if added.len() > room {
                     tracing::warn!(
                         organisation = organisation.hyphenated(),
                         "too many false positives: new ones end with their attribute; delete old ones, or use `cresset benign add`"
                     );
                 }
-                kept.extend(new.into_iter().take(room));
-                kept.sort_by_key(|report| (report.sighting, report.digest));
-                kept.dedup_by_key(|report| (report.sighting, report.digest));
+                stored.extend(added.into_iter().take(room));
+                stored.sort_by_key(|report| (report.sighting, report.digest));
+                stored.dedup_by_key(|report| (report.sighting, report.digest));
             })?;
         }
         Ok(())

@@ -103,7 +103,8 @@ impl SightingService {
         reader: &Reader<'_>,
         reported: &FalsePositives,
     ) -> Result<BTreeMap<ObjectUuid, BTreeSet<ObjectUuid>>, StoreError> {
-        let reports: Vec<_> = reported.index.by_digest.values().flatten().filter(|it| it.counts_for(reader)).collect();
+        let all_reports = reported.index.by_digest.values().flatten();
+        let reports: Vec<_> = all_reports.filter(|report| report.counts_for(reader)).collect();
         let located = self.catalog.locate_each(reports.iter().map(|report| &report.locator))?;
 
         let mut by_object = BTreeMap::<ObjectUuid, BTreeSet<ObjectUuid>>::new();

@@ -102,6 +102,7 @@ impl ReportedSighting {
         let reporter = self.reporter.clone();
         let authority = Some(self.authority);
         let row = StoredSightingRow { uuid, event, attribute, seen, kind: kind.number(), stored, reporter, authority };
+
         let reporter = match &self.reporter {
             // False positives and expiries get a separate quota, so that an organisation's sensors cannot evict them.
             SightingReporter::Account { organisation, .. } if kind != SightingKind::Seen => {
@@ -114,17 +115,17 @@ impl ReportedSighting {
     }
 
     pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
-        let row = codec::decode::<StoredSightingRow>(bytes, ROW_BYTES_MAX).ok();
-        let sighting =
-            row.and_then(|StoredSightingRow { uuid, event, attribute, seen, kind, stored, reporter, authority }| {
-                let kind = SightingKind::of_number(kind)?;
-                let authority = authority.unwrap_or(match reporter {
-                    SightingReporter::Account { .. } => SightingAuthority::Organisation,
-                    SightingReporter::Hub { .. } => SightingAuthority::None,
-                });
-                Some(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority })
-            });
-        sighting.ok_or(StoreError::Inconsistent { what: "sighting" })
+        let inconsistent = || StoreError::Inconsistent { what: "sighting" };
+        let row = codec::decode::<StoredSightingRow>(bytes, ROW_BYTES_MAX).map_err(|_| inconsistent())?;
+        let StoredSightingRow { uuid, event, attribute, seen, kind, stored, reporter, authority } = row;
+        let kind = SightingKind::of_number(kind).ok_or_else(inconsistent)?;
+
+        // Rows of version 0.2 have no authority.
+        let authority = authority.unwrap_or(match reporter {
+            SightingReporter::Account { .. } => SightingAuthority::Organisation,
+            SightingReporter::Hub { .. } => SightingAuthority::None,
+        });
+        Ok(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority })
     }
 
     /// Its name in the store.
@@ -157,6 +158,6 @@ mod tests {
                 ReportedSighting { sighting, stored: UnixSeconds(7), reporter, authority: SightingAuthority::Hub };
             assert_eq!(ReportedSighting::from_row(&reported.to_new().sighting).unwrap(), reported);
         }
-        assert!(ReportedSighting::from_row(b"x").is_err());
+        assert!(matches!(ReportedSighting::from_row(b"x"), Err(StoreError::Inconsistent { what: "sighting" })));
     }
 }

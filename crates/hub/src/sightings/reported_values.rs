@@ -74,6 +74,8 @@ impl SightingService {
         Ok(true)
     }
 
+    /// Builds a false-positive record for each value of the attributes that local accounts have reported in an
+    /// event.
     fn values_in(&self, event: &ObjectUuid, sightings: &[&ReportedSighting]) -> Result<Vec<FalsePositive>, StoreError> {
         let Some(record) = self.catalog.current(event)?.live() else { return Ok(Vec::new()) };
         let indicators = self.sighted_indicators(&record, sightings)?;
@@ -87,6 +89,7 @@ impl SightingService {
                 continue;
             }
 
+            // The record outlives the attribute, so it holds only keyed hashes of the value.
             for value in values_of(indicator) {
                 values.push(FalsePositive {
                     sighting: sighting.uuid,
@@ -111,7 +114,7 @@ impl SightingService {
         record: &ObjectRecord,
         sightings: &[&ReportedSighting],
     ) -> Result<HashMap<ObjectUuid, Indicator>, StoreError> {
-        let terms: Vec<_> = sightings.iter().map(|it| SearchTerm::Element(it.sighting.attribute)).collect();
+        let terms: Vec<_> = sightings.iter().map(|reported| SearchTerm::Element(reported.sighting.attribute)).collect();
         let Some(part) = self.catalog.open_matching(record, &terms)? else { return Ok(HashMap::new()) };
         let container = part.view.units().of_kind(UnitKind::Container).next();
 

@@ -40,6 +40,25 @@ impl AttributeSightings {
         times.add(self.common);
         times
     }
+
+    /// Adds the times of one sighting. A dispute with only its organisation's authority counts for that organisation alone.
+    fn add_sighting(&mut self, reported: &ReportedSighting, times: LatestSightingTimes) {
+        if times.is_dispute()
+            && reported.authority == SightingAuthority::Organisation
+            && let SightingReporter::Account { organisation, .. } = &reported.reporter
+        {
+            self.disputes.entry(*organisation).or_default().add(times);
+        } else {
+            self.common.add(times);
+        }
+    }
+}
+
+/// Whether a summary may include the sightings of attributes that the reader does not see.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HiddenAttributes {
+    Excluded,
+    Tolerated,
 }
 
 /// Converts a time to 32 bits for caching. Saturates in 2106.
@@ -55,7 +74,7 @@ impl SightingService {
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
         let organisation = &reader.principal().organisation;
-        let all = self.summarise(reader, handle, false)?.into_iter();
+        let all = self.summarise(reader, handle, HiddenAttributes::Excluded)?.into_iter();
         let own = all.map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)));
         Ok(own.filter(|(_, times)| *times != LatestSightingTimes::default()).collect())
     }
@@ -67,57 +86,48 @@ impl SightingService {
         reader: &Reader<'_>,
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        self.summarise(reader, handle, true)
+        self.summarise(reader, handle, HiddenAttributes::Tolerated)
     }
 
+    /// For each attribute of an object, the newest sighting of each kind that counts for readers with these rights.
     fn summarise(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
-        may_include_hidden: bool,
+        hidden: HiddenAttributes,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        let all = super::of_event(&self.store, &handle.object.uuid)?;
-        let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
-        let is_seen = |reported: &ReportedSighting| reported.sighting.kind == SightingKind::Seen;
-        let has_seen = all.iter().any(is_seen);
-        let all_timed = has_seen
-            && may_include_hidden
+        let sightings = super::of_event(&self.store, &handle.object.uuid)?;
+
+        // "Seen" counts only where the reader may see the attribute's times. Finding those attributes opens the object, so
+        // avoid it if possible.
+        let has_seen = sightings.iter().any(|reported| reported.sighting.kind == SightingKind::Seen);
+        let shows_all_times = has_seen
+            && hidden == HiddenAttributes::Tolerated
             && reader.visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
-        let timed = if has_seen && !all_timed { reader.timed_attributes(handle)? } else { None };
-        let is_timed = |attribute: &ObjectUuid| {
-            all_timed || timed.as_ref().is_some_and(|it| it.0.binary_search(attribute).is_ok())
-        };
-        let mut decided = HashMap::new();
-        let mut is_visible = |reported: &ReportedSighting| match &reported.reporter {
-            _ if !is_timed(&reported.sighting.attribute) => false,
-            SightingReporter::Account { .. } => true,
-            SightingReporter::Hub { hub, marking, .. } => *decided
-                .entry((*hub, marking.clone()))
-                .or_insert_with(|| reader.decider.counts_sighting(hub, marking, reported.stored)),
-        };
-        for reported in &all {
-            let stated = reported.sighting.seen;
-            let is_binding = reported.authority != SightingAuthority::None
-                && matches!(reported.reporter, SightingReporter::Account { .. });
-            // Only an expiry may be dated in the future. Any other future date would outrank all later sightings.
-            let past = compact(stated.min(reported.stored).0).max(1);
-            let mut one = LatestSightingTimes::default();
-            match reported.sighting.kind {
-                SightingKind::Seen if is_visible(reported) => one.seen = past,
-                SightingKind::FalsePositive if is_binding => one.false_positive = past,
-                SightingKind::Expired if is_binding => one.expired = compact(stated.0).max(1),
-                SightingKind::Seen | SightingKind::FalsePositive | SightingKind::Expired => {}
-            }
-            if one != LatestSightingTimes::default() {
-                let summary = summaries.entry(reported.sighting.attribute).or_default();
-                match (reported.authority, &reported.reporter) {
-                    (SightingAuthority::Organisation, SightingReporter::Account { organisation, .. })
-                        if one.is_dispute() =>
-                    {
-                        summary.disputes.entry(*organisation).or_default().add(one)
-                    }
-                    _ => summary.common.add(one),
-                }
+        let timed = if has_seen && !shows_all_times { reader.timed_attributes(handle)? } else { None };
+
+        let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
+        let mut decisions = HashMap::new();
+        for reported in &sightings {
+            let attribute = reported.sighting.attribute;
+            let shows_times = shows_all_times || timed.as_ref().is_some_and(|timed| timed.contains(&attribute));
+
+            let counts = match (reported.sighting.kind, &reported.reporter) {
+                (SightingKind::Seen, _) if !shows_times => false,
+                (SightingKind::Seen, SightingReporter::Account { .. }) => true,
+                // Another hub's sighting has its own marking. Ask policy once for each hub and marking.
+                (SightingKind::Seen, SightingReporter::Hub { hub, marking, .. }) => *decisions
+                    .entry((*hub, marking.clone()))
+                    .or_insert_with(|| reader.decider.counts_sighting(hub, marking, reported.stored)),
+                // Only local accounts can declare a false positive or an expiry.
+                (_, SightingReporter::Account { .. }) => reported.authority != SightingAuthority::None,
+                (_, SightingReporter::Hub { .. }) => false,
+            };
+            if counts {
+                summaries
+                    .entry(attribute)
+                    .or_default()
+                    .add_sighting(reported, LatestSightingTimes::from_sighting(reported));
             }
         }
         Ok(summaries)
@@ -125,31 +135,47 @@ impl SightingService {
 
     /// The objects in which any account has reported a false positive or an expiry, visible or not. Never to be served.
     pub(crate) fn disputed_objects(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let mut disputed = self.disputed.lock();
+        let mut cache = self.disputed.lock();
         let position = self.store.sightings.sightings_position();
-        let changed = match disputed.position.and_then(|known| self.store.sightings.sightings_changed_since(known)) {
+
+        // Check only the objects whose sightings have changed since the last call, or all if that is unknown.
+        let changed = match cache.position.and_then(|known| self.store.sightings.sightings_changed_since(known)) {
             Some(changed) => changed,
             None => {
-                *disputed = DisputedObjectCache::default();
+                *cache = DisputedObjectCache::default();
                 self.store.sightings.sighted_events()?
             }
         };
-        let disputes = |reported: &ReportedSighting| {
+
+        let is_dispute = |reported: &ReportedSighting| {
             reported.sighting.kind != SightingKind::Seen && reported.authority != SightingAuthority::None
         };
         for object in BTreeSet::from_iter(changed) {
-            if super::of_event(&self.store, &object)?.iter().any(disputes) {
-                disputed.objects.insert(object);
+            if super::of_event(&self.store, &object)?.iter().any(is_dispute) {
+                cache.objects.insert(object);
             } else {
-                disputed.objects.remove(&object);
+                cache.objects.remove(&object);
             }
         }
-        disputed.position = Some(position);
-        Ok(disputed.objects.clone())
+
+        cache.position = Some(position);
+        Ok(cache.objects.clone())
     }
 }
 
 impl LatestSightingTimes {
+    /// The time of one sighting, under its kind. It is at least 1, because 0 means that there is none.
+    fn from_sighting(reported: &ReportedSighting) -> Self {
+        let stated = reported.sighting.seen;
+        // Only an expiry may be dated in the future. Any other future date would outrank all later sightings.
+        let past = compact(stated.min(reported.stored).0).max(1);
+        match reported.sighting.kind {
+            SightingKind::Seen => Self { seen: past, ..Self::default() },
+            SightingKind::FalsePositive => Self { false_positive: past, ..Self::default() },
+            SightingKind::Expired => Self { expired: compact(stated.0).max(1), ..Self::default() },
+        }
+    }
+
     pub(super) fn add(&mut self, other: Self) {
         self.seen = self.seen.max(other.seen);
         self.false_positive = self.false_positive.max(other.false_positive);

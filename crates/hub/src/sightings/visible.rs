@@ -36,15 +36,23 @@ impl SightingService {
             return Ok(Vec::new());
         }
         let Some(timed) = reader.timed_attributes(handle)? else { return Ok(Vec::new()) };
-        let mut decided = HashMap::new();
-        let visible = all.into_iter().filter(|reported| timed.0.binary_search(&reported.sighting.attribute).is_ok());
-        let visible = visible.filter_map(|reported| {
-            let SightingReporter::Hub { hub, marking, .. } = &reported.reporter else { return Some(reported.into()) };
+
+        let mut decisions = HashMap::new();
+        let mut visible = Vec::new();
+        for reported in all.into_iter().filter(|reported| timed.contains(&reported.sighting.attribute)) {
+            let SightingReporter::Hub { hub, marking, .. } = &reported.reporter else {
+                visible.push(reported.into());
+                continue;
+            };
+
+            // Ask policy once for each hub and marking.
             let decide = || reader.decider.sighting(hub, marking, reported.stored);
-            let obligations = decided.entry((*hub, marking.clone())).or_insert_with(decide).as_ref()?;
-            Some(VisibleSighting { is_attributable: !obligations.contains(&Obligation::StripAttribution), reported })
-        });
-        Ok(visible.collect())
+            if let Some(obligations) = decisions.entry((*hub, marking.clone())).or_insert_with(decide) {
+                let is_attributable = !obligations.contains(&Obligation::StripAttribution);
+                visible.push(VisibleSighting { reported, is_attributable });
+            }
+        }
+        Ok(visible)
     }
 
     /// The objects that have any sighting, visible or not, in order. For skipping work; never to be served.
@@ -95,6 +103,7 @@ impl SightingService {
             authority,
         });
         let mut reported: Vec<ReportedSighting> = reported.collect();
+
         self.store_values(&reported)?;
         let added: HashSet<ObjectUuid> = super::add(&self.log.store, &reported)?.into_iter().collect();
         reported.retain(|reported| added.contains(&reported.sighting.uuid));

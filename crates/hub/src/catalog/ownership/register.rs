@@ -49,8 +49,14 @@ impl Catalog {
 
     /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.
     pub fn publisher_of(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
-        let claimed = |claimant: Claimant| Owner::Organisation(claimant.organisation);
-        self.owner(object)?.map_or_else(|| Ok(self.claimant(object)?.map_or(Owner::Operator, claimed)), Ok)
+        if let Some(owner) = self.owner(object)? {
+            return Ok(owner);
+        }
+
+        Ok(match self.claimant(object)? {
+            Some(claimant) => Owner::Organisation(claimant.organisation),
+            None => Owner::Operator,
+        })
     }
 
     /// Assigns a stored object to an organisation, if the operators currently own it.
@@ -71,6 +77,7 @@ impl Catalog {
         if self.is_imported(&first.object.uuid)? {
             return Ok(Some(Owner::Hub(self.me)));
         }
+
         let is_stored = |version| versions.iter().any(|record| record.object.version == version);
         let claimant = self.claimant(&first.object.uuid)?.filter(|claimant| claimant.version.is_none_or(is_stored));
         Ok(Some(claimant.map_or(Owner::Operator, |claimant| Owner::Organisation(claimant.organisation))))

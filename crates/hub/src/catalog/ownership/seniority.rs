@@ -49,23 +49,33 @@ impl<'c> OwnershipResolver<'c> {
         for object in objects {
             ranked.extend(self.owner(object)?.map(|owner| (*object, owner)));
         }
-        let mut since: BTreeMap<_, _> = ranked.iter().map(|(_, owner)| (*owner, UnixSeconds(u64::MAX))).collect();
-        if since.len() < 2 {
+
+        // With only one owner there is nothing to decide.
+        let mut earliest_by_owner: BTreeMap<_, _> =
+            ranked.iter().map(|(_, owner)| (*owner, UnixSeconds(u64::MAX))).collect();
+        if earliest_by_owner.len() < 2 {
             return Ok(ranked);
         }
+
+        // An owner may have published the element earlier in another object, so ask the index for all that have it.
         let indexed =
             self.catalog.candidates_each(&[SearchTerm::Element(*element)])?.pop().flatten().unwrap_or_default();
-        let all: BTreeSet<_> = indexed.into_iter().take(HOLDERS_MAX).chain(objects.iter().copied()).collect();
-        for object in all {
+        let holders: BTreeSet<_> = indexed.into_iter().take(HOLDERS_MAX).chain(objects.iter().copied()).collect();
+
+        for object in holders {
             let Some(history) = self.history(&object)? else { continue };
-            let Some(earliest) = since.get_mut(&history.owner) else { continue };
+            let Some(earliest) = earliest_by_owner.get_mut(&history.owner) else { continue };
+
+            // Finding the first version with the element opens objects. Skip it if even the oldest version is too
+            // late.
             if history.versions.first().is_some_and(|first| first.stored < *earliest)
                 && let Some(stored) = self.first_stored(element, &history.versions)?
             {
                 *earliest = stored.min(*earliest);
             }
         }
-        ranked.sort_by_key(|(_, owner)| since.get(owner).copied());
+
+        ranked.sort_by_key(|(_, owner)| earliest_by_owner.get(owner).copied());
         Ok(ranked)
     }
 

@@ -92,10 +92,13 @@ impl Catalog {
         let ids = objects.iter().map(|object| object.id.as_str()).collect();
         let mut comparison =
             StixComparison { catalog: self, seniority: OwnershipResolver::new(self), ids, opened: BTreeMap::new() };
+
         let mut replaced = Vec::new();
         for (object, candidates) in objects.iter().zip(self.candidates_each(&terms)?) {
             let holders: Vec<ObjectUuid> = match candidates {
                 Some(candidates) => candidates.into_iter().take(HOLDERS_MAX).collect(),
+
+                // The index could not list the objects with this id at once, so scan for them.
                 None => {
                     let query = Query { terms: vec![vec![SearchTerm::Element(object.element)]], ..Query::default() };
                     let records = self.scan(&query).take(HOLDERS_MAX);
@@ -109,9 +112,13 @@ impl Catalog {
 }
 
 impl StixComparison<'_> {
+    /// Finds the stored content that an incoming STIX object would change. `holders` are the objects that may
+    /// contain its id.
+    ///
+    /// `None` if the id is unused, belongs to `except`, or its owner has already published the same content.
     fn replaced(
         &mut self,
-        new: &IncomingStixObject<'_>,
+        incoming: &IncomingStixObject<'_>,
         holders: &[ObjectUuid],
         except: Option<Owner>,
     ) -> Result<Option<ReplacedContent>, StoreError> {
@@ -124,21 +131,27 @@ impl StixComparison<'_> {
         if live.iter().all(|(_, owner)| Some(*owner) == except) {
             return Ok(None);
         }
+
+        // The id belongs to whoever published it first.
         live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
-        let Some((object, owner)) = self.first(new, &live)?.filter(|(_, owner)| Some(*owner) != except) else {
+        let Some((object, owner)) = self.first(incoming, &live)?.filter(|(_, owner)| Some(*owner) != except) else {
             return Ok(None);
         };
-        let hash = content_hash(new.json);
+
+        // Compare with the newest copies from that owner. An identical copy means that nothing changes.
+        let hash = content_hash(incoming.json);
         let mut is_superseded = true;
-        for (record, _) in live.iter().rev().filter(|(_, by)| by.may_change(owner)).take(COMPARED_MAX) {
-            for (time, stored) in self.copies(record)?.get(&new.id).into_iter().flatten() {
-                if *stored == hash {
+        for (record, _) in live.iter().rev().filter(|(_, publisher)| publisher.may_change(owner)).take(COMPARED_MAX) {
+            let Some(versions) = self.copies(record)?.get(&incoming.id) else { continue };
+            for (time, stored_hash) in versions {
+                if *stored_hash == hash {
                     return Ok(None);
                 }
-                is_superseded &= *time <= Some(new.time);
+                is_superseded &= *time <= Some(incoming.time);
             }
         }
-        Ok(Some(ReplacedContent { id: new.id.clone(), object, owner, is_superseded }))
+
+        Ok(Some(ReplacedContent { id: incoming.id.clone(), object, owner, is_superseded }))
     }
 
     /// The earliest live object that contains the id, and its owner.
