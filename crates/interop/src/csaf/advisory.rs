@@ -45,11 +45,13 @@ impl Advisory {
         let tracking = head.get("tracking")?;
         let published = text(tracking, "initial_release_date")?;
         let updated = timestamp(&text(tracking, "current_release_date")?)?;
+
         let revisions = tracking.get("revision_history")?.members();
         let revisions: Vec<_> = revisions.filter_map(|revision| timestamp(&text(&revision, "date")?)).collect();
         let latest = revisions.iter().copied().fold(updated, Timestamp::max);
         // Revisions may share a date. Each uses two version numbers, leaving one for the notice that it is superseded.
         let version = u64::try_from(latest.as_second()).unwrap_or(0) + 2 * (revisions.len() as u64).saturating_sub(1);
+
         Some(Self {
             standard: if text(head, "csaf_version")? == "2.1" { CsafVersion::V2_1 } else { CsafVersion::V2_0 },
             namespace: text(head.get("publisher")?, "namespace")?,

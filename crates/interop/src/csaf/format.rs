@@ -61,6 +61,7 @@ impl Format for CsafFormat {
             IntakeError::new(format!("invalid JSON: {}", error.fault), "export the advisory again")
                 .at(&text, error.offset)
         };
+
         let mut count = 0;
         for document in json::parse_sequence(&text).map_err(invalid_json)? {
             let raw = document.map_err(invalid_json)?.raw;
@@ -71,6 +72,7 @@ impl Format for CsafFormat {
             refuse(&validate(&json::parse(raw.as_bytes()).map_err(invalid_json)?))?;
             count += 1;
         }
+
         if count == 0 {
             return Err(IntakeError::new("the file is empty", "export the advisory again"));
         }
@@ -86,6 +88,7 @@ impl Format for CsafFormat {
                 let cause = "this revision of the advisory is already published with another label";
                 return Err(IntakeError::new(cause, "add a revision to its history, and publish that"));
             }
+
             match amendment.label {
                 Some(tlp) => amended.extend(with_label(advisory, head.standard, tlp)?),
                 None => amended.extend(advisory.raw.as_bytes()),
@@ -130,12 +133,20 @@ fn refuse(violations: &[Violation]) -> Result<(), IntakeError> {
     if violations.is_empty() {
         return Ok(());
     }
+
     let mut counts = BTreeMap::new();
-    let mut ranked: Vec<_> =
-        violations.iter().map(|it| (*counts.entry(it.test).and_modify(|count| *count += 1).or_insert(0), it)).collect();
+    let mut ranked = Vec::new();
+    for violation in violations {
+        let repeats = counts.entry(violation.test).or_insert(0);
+        ranked.push((*repeats, violation));
+        *repeats += 1;
+    }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut listed: Vec<String> = ranked.iter().take(LISTED_MAX).map(|(_, it)| it.to_string()).collect();
-    listed.extend((violations.len() > LISTED_MAX).then(|| format!("and {} more", violations.len() - LISTED_MAX)));
+
+    let mut listed: Vec<String> = ranked.iter().take(LISTED_MAX).map(|(_, violation)| violation.to_string()).collect();
+    if violations.len() > LISTED_MAX {
+        listed.push(format!("and {} more", violations.len() - LISTED_MAX));
+    }
     let hint = "correct it at the source; the tests are those of section 6.1 of the CSAF standard";
     Err(IntakeError::new(format!("invalid CSAF: {}", listed.join("; ")), hint))
 }
@@ -144,13 +155,15 @@ fn refuse(violations: &[Violation]) -> Result<(), IntakeError> {
 fn with_label(advisory: &Value<'_>, standard: CsafVersion, tlp: Tlp) -> Result<Vec<u8>, IntakeError> {
     let mut document: serde_json::Value = serde_json::from_str(advisory.raw)
         .map_err(|error| IntakeError::new(error.to_string(), "state the label in document.distribution"))?;
+
     let label = write_labels(&Marking::new(tlp), standard).labels.tlp;
     // CSAF 2.0 has no AMBER+STRICT label, so it is written to `distribution.text`.
     let is_strict = tlp == Tlp::AmberStrict && standard == CsafVersion::V2_0;
     let label = if is_strict { "AMBER" } else { label };
     fill(&mut document, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
+
     let distribution = document.pointer_mut("/document/distribution").and_then(serde_json::Value::as_object_mut);
-    if let Some(distribution) = distribution.filter(|_| is_strict) {
+    if is_strict && let Some(distribution) = distribution {
         let terms = distribution.get("text").and_then(serde_json::Value::as_str).unwrap_or_default();
         distribution.insert("text".to_owned(), format!("{}\n{terms}", tlp.label()).trim_end().into());
     }

@@ -37,45 +37,68 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     Ok(MarkedDocument { format: "CSAF", name, marking, elements: Vec::new(), warnings })
 }
 
+/// Reads the TLP label, terms of use and sharing group from the `distribution` member of an advisory's metadata.
 pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
-    let mut reading = LabelCollector::new("advisory", warnings);
-    let Some(distribution) = head.get("distribution") else { return reading.finish() };
-    let label = distribution.get("tlp").map(|tlp| tlp.text_at("label"));
-    match label {
-        Some(Some(label)) => reading.label(Label::of_colour(&label), &label),
-        // The 2.1 schema defaults to CLEAR, but only an explicit label is accepted here.
-        Some(None) => reading.malformed("distribution.tlp"),
-        None if !distribution.is_object() => reading.malformed("distribution"),
-        None => {}
-    }
-    if let Some(text) = distribution.text_at("text") {
-        // Lines that are not labels form the terms of use. A TLP level mentioned in the terms can only restrict.
-        let is_label =
-            |line: &&str| is_condition_tag(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
-        let (labels, terms): (Vec<&str>, Vec<&str>) = text.lines().partition(is_label);
-        labels.into_iter().for_each(|label| reading.tag(label.trim()));
-        let terms = terms.join("\n");
-        let mut stated = StatedHandling::default();
-        if !terms.trim().is_empty() {
-            stated.add_term(terms.trim());
-            reading.add(&stated);
+    let mut collector = LabelCollector::new("advisory", warnings);
+    let Some(distribution) = head.get("distribution") else { return collector.finish() };
+
+    if let Some(tlp) = distribution.get("tlp") {
+        match tlp.text_at("label") {
+            Some(label) => collector.label(Label::of_colour(&label), &label),
+            // The 2.1 schema defaults to CLEAR, but only an explicit label is accepted here.
+            None => collector.malformed("distribution.tlp"),
         }
-        signs::in_text(&terms).restrictions().into_iter().for_each(|label| reading.label(label, "distribution.text"));
+    } else if !distribution.is_object() {
+        collector.malformed("distribution");
+    }
+
+    if let Some(text) = distribution.text_at("text") {
+        read_distribution_text(&text, &mut collector);
     }
     if let Some(group) = distribution.get("sharing_group") {
-        let id = group.text_at("id").and_then(|id| ObjectUuid::parse_hyphenated(&id).ok());
-        let groups: Option<BTreeSet<GroupId>> = match id.map(|id| id.0) {
-            Some(EVERYBODY) => None,
-            Some(NOBODY) => Some(BTreeSet::new()),
-            Some(id) => Some([GroupId(id)].into()),
-            None => {
-                reading.warn(Warning::SharingGroupWithoutUuid { place: "advisory".to_owned() });
-                Some(BTreeSet::new())
-            }
-        };
-        reading.add(&StatedHandling { groups, ..StatedHandling::default() });
+        read_sharing_group(group, &mut collector);
     }
-    reading.finish()
+    collector.finish()
+}
+
+/// Reads `distribution.text`, in which the lines that are not labels form the terms of use.
+fn read_distribution_text(text: &str, collector: &mut LabelCollector<'_>) {
+    let mut other_lines = Vec::new();
+    for line in text.lines() {
+        let is_label = is_condition_tag(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
+        if is_label {
+            collector.tag(line.trim());
+        } else {
+            other_lines.push(line);
+        }
+    }
+
+    let terms_of_use = other_lines.join("\n");
+    if !terms_of_use.trim().is_empty() {
+        let mut handling = StatedHandling::default();
+        handling.add_term(terms_of_use.trim());
+        collector.add(&handling);
+    }
+
+    // A TLP level that the terms mention can only restrict.
+    for label in signs::in_text(&terms_of_use).restrictions() {
+        collector.label(label, "distribution.text");
+    }
+}
+
+/// Limits the advisory to its sharing group, or to nobody if the group has no valid UUID.
+fn read_sharing_group(group: &Value<'_>, collector: &mut LabelCollector<'_>) {
+    let id = group.text_at("id").and_then(|id| ObjectUuid::parse_hyphenated(&id).ok());
+    let groups: Option<BTreeSet<GroupId>> = match id.map(|id| id.0) {
+        Some(EVERYBODY) => None,
+        Some(NOBODY) => Some(BTreeSet::new()),
+        Some(id) => Some([GroupId(id)].into()),
+        None => {
+            collector.warn(Warning::SharingGroupWithoutUuid { place: "advisory".to_owned() });
+            Some(BTreeSet::new())
+        }
+    };
+    collector.add(&StatedHandling { groups, ..StatedHandling::default() });
 }
 
 /// Whether a line is a machine tag such as `cresset:not-before="2027-01-15"`.

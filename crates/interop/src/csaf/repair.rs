@@ -19,8 +19,10 @@ pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
     if violations(&text).is_empty() {
         return text;
     }
+
     let Ok(mut document) = serde_json::from_slice(&text) else { return text };
     complete_head(&mut document, view);
+
     let mut text = document.to_string();
     for _ in 0..ROUNDS_MAX {
         let found = violations(text.as_bytes());
@@ -39,10 +41,13 @@ fn is_in_head(pointer: &str) -> bool {
     matches!(pointer, "" | "/document") || pointer.starts_with("/document/tracking")
 }
 
+/// Fills in the mandatory metadata that a redacted advisory lacks, with placeholders and with values from its
+/// share.
 fn complete_head(document: &mut Value, view: &VerifiedView) {
     let share = view.share();
     let is_2_1 = document.pointer("/document/csaf_version").is_some_and(|version| version == "2.1");
     let standard = if is_2_1 { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
+
     let time = moment::iso(share.version.0);
     let mut defaults = json!({ "document": {
         "category": "csaf_base",
@@ -54,16 +59,26 @@ fn complete_head(document: &mut Value, view: &VerifiedView) {
             "revision_history": [{ "date": time, "number": "1" }],
         },
     }});
+
     if is_2_1 {
         fill(&mut defaults, json!({ "$schema": standard.schema_url() }));
     }
+
+    // The first unit is the container, whose marking is that of the whole advisory.
     if let Some(container) = view.units().first() {
         let label = write_labels(&container.marking, standard).labels.tlp;
         fill(&mut defaults, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
     }
+
     fill(document, defaults);
+
+    // Each revision needs a summary, which policy may have withheld.
     let history = document.pointer_mut("/document/tracking/revision_history").and_then(Value::as_array_mut);
-    history.into_iter().flatten().for_each(|revision| fill(revision, json!({ "summary": WITHHELD })));
+    if let Some(revisions) = history {
+        for revision in revisions {
+            fill(revision, json!({ "summary": WITHHELD }));
+        }
+    }
 }
 
 /// Adds the members of `defaults` that an object lacks, at any depth.
@@ -77,15 +92,18 @@ pub(super) fn fill(value: &mut Value, defaults: Value) {
     }
 }
 
+/// Removes the values that `violations` point to. If none can be removed, falls back to the base profile.
 fn prune(document: &mut Value, violations: &[Violation]) {
-    let faults = violations.iter().filter(|it| !it.test.starts_with("6.1.27.") && !is_in_head(&it.pointer));
+    let faults =
+        violations.iter().filter(|violation| !violation.test.starts_with("6.1.27.") && !is_in_head(&violation.pointer));
     // Remove the whole statement, because without `product_ids` it would apply to all products.
-    let mut pointers: Vec<&str> = faults.map(|it| it.pointer.trim_end_matches("/product_ids")).collect();
+    let mut pointers: Vec<&str> = faults.map(|violation| violation.pointer.trim_end_matches("/product_ids")).collect();
     if pointers.is_empty()
         && let Some(category) = document.pointer_mut("/document/category")
     {
         *category = "csaf_base".into();
     }
+
     // Remove in reverse order, so that the remaining array indices stay valid.
     pointers.sort_by_cached_key(|pointer| pointer.split('/').map(|step| (step.len(), step)).collect::<Vec<_>>());
     pointers.dedup();

@@ -7,17 +7,23 @@ use super::CsafFormat;
 use crate::json::keys;
 
 impl Schema for CsafFormat {
+    /// Classifies a field of an advisory by its path, for policy, detectors and search. The first matching arm
+    /// wins.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let path: Vec<&str> = keys(field).collect();
+
         // Identifiers and versions can look like addresses and telephone numbers, so detectors must skip them.
         let fixed = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
         let name = FieldRoles::PLAIN | FieldRoles::PUBLIC;
         let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE;
         let source = FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC;
+
         match path.as_slice() {
             // An extension can contain anything, so it is removed whenever policy strips free text, sources or times.
             _ if path.contains(&"x_extensions") => FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME,
             _ if path.iter().any(|key| key.starts_with("x_") && *key != "x_generic_uris") => FieldRoles::NONE,
+
+            // The advisory's metadata.
             ["document", "title"] => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
             ["document", "publisher", "name"] => source | FieldRoles::CREATOR_NAME,
             ["document", "publisher", "namespace"] => source | FieldRoles::CREATOR_ID,
@@ -26,6 +32,8 @@ impl Schema for CsafFormat {
             ["document", "tracking", "current_release_date"] => fixed | FieldRoles::MODIFIED,
             ["document", "distribution", ..] => fixed,
             [.., "acknowledgments", _] => FieldRoles::ATTRIBUTION | FieldRoles::DESCRIPTION,
+
+            // Vulnerabilities and products.
             ["vulnerabilities", "cve"] => FieldRoles::VALUE | FieldRoles::PUBLIC,
             ["vulnerabilities", "discovery_date"] | [.., "exploitation_date"] => FieldRoles::TIME | FieldRoles::PUBLIC,
             ["product_tree", .., "name"] if unit.type_name == "host" => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
@@ -35,6 +43,8 @@ impl Schema for CsafFormat {
             [.., "cwe" | "cwes" | "cvss_v2" | "cvss_v3" | "cvss_v4" | "epss" | "aggregate_severity", _] => fixed,
             [.., "ssvc_v2", _] | [.., "ssvc_v2", _, _] | [.., "ssvc_v2", _, _, _] => name,
             [.., "product_status" | "ids" | "file_hashes" | "hashes" | "x_generic_uris", _] => name,
+
+            // Keys that mean the same wherever they occur.
             [.., "text" | "details"] => prose | FieldRoles::BODY,
             [.., "title" | "summary" | "audience" | "entitlements" | "contact"] => prose,
             [.., "url" | "source"] => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,

@@ -72,46 +72,64 @@ const V4: &[CvssProperty] = &[
     ("providerUrgency", "U", "CLEAR=Clear GREEN=Green AMBER=Amber RED=Red NOT_DEFINED"),
 ];
 
+/// Checks that a CVSS object is well-formed, and that its scores and properties agree with its vector.
+///
 /// `key` is `cvss_v2`, `cvss_v3` or `cvss_v4`.
 pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut ValidationReport) {
     let vector = object.text_at("vectorString");
     let version = object.text_at("version");
-    let has_prefix = vector.starts_with(&format!("CVSS:{version}/"));
-    let (scores, base, others) = match (key, &*version) {
+
+    let (scores, base_properties, other_properties) = match (key, &*version) {
         ("cvss_v2", "2.0") => (scores_v2(&vector), &[][..], V2),
-        ("cvss_v3", "3.0" | "3.1") => (scores_v3(&vector).filter(|_| has_prefix), V3_BASE, V3),
-        ("cvss_v4", "4.0") => (vector.parse::<v4::Vector>().ok().map(|it| vec![it.score().value()]), V4_BASE, V4),
+        ("cvss_v3", "3.0" | "3.1") => (scores_v3(&vector, &version), V3_BASE, V3),
+        ("cvss_v4", "4.0") => (compute_v4_scores(&vector), V4_BASE, V4),
         _ => return report.add("6.1.8", object, "lacks a `version` that matches its key"),
     };
     let Some(scores) = scores else { return report.add("6.1.8", object, "lacks a valid `vectorString`") };
+
+    check_score_members(key, object, report);
+    check_scores(key, object, scores, report);
+    for (property, metric, values) in base_properties.iter().chain(other_properties).chain(REQUIREMENTS) {
+        check_property(object, &vector, (property, metric, values), report);
+    }
+
+    // Each base metric has a modified form: `attackVector` (AV) has `modifiedAttackVector` (MAV).
+    for (property, metric, values) in base_properties {
+        let (initial, rest) = property.split_at(1);
+        let modified = format!("modified{}{rest}", initial.to_uppercase());
+        check_property(object, &vector, (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")), report);
+    }
+}
+
+/// Checks that the object has the scores and severities of its CVSS version.
+fn check_score_members(key: &str, object: &LocatedValue<'_>, report: &mut ValidationReport) {
     report.require(object.has("baseScore"), "6.1.8", object, "lacks `baseScore`");
     report.require(key == "cvss_v2" || object.has("baseSeverity"), "6.1.8", object, "lacks `baseSeverity`");
+
     if key == "cvss_v4" {
         for (name, member) in object.members().filter(|(name, _)| !name.starts_with("base")) {
             let is_score = name.ends_with("Score") || name.ends_with("Severity");
             report.require(!is_score, "6.1.8", &member, "CVSS 4.0 has only `baseScore` and `baseSeverity`");
         }
     }
+}
+
+/// Compares the stated scores and severities with the `scores` computed from the vector.
+fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: &mut ValidationReport) {
     for (kind, score) in ["base", "temporal", "environmental"].into_iter().zip(scores) {
         if let Some(stated) = object.get(&format!("{kind}Score"))
             && !stated.number().is_some_and(|stated| (stated - score).abs() < 0.001)
         {
             report.add("6.1.9", &stated, format!("differs from the score {score:.1} computed from the CVSS vector"));
         }
+
         let severity = v3::Score::new(score).severity().as_str().to_uppercase();
-        if let Some(stated) =
-            object.get(&format!("{kind}Severity")).filter(|it| key != "cvss_v2" && it.text() != severity)
+        if key != "cvss_v2"
+            && let Some(stated) = object.get(&format!("{kind}Severity"))
+            && stated.text() != severity
         {
             report.add("6.1.9", &stated, format!("differs from the severity {severity} computed from the CVSS vector"));
         }
-    }
-    for (property, metric, values) in base.iter().chain(others).chain(REQUIREMENTS) {
-        check_property(object, &vector, (property, metric, values), report);
-    }
-    for (property, metric, values) in base {
-        let (first, rest) = property.split_at(1);
-        let modified = format!("modified{}{rest}", first.to_uppercase());
-        check_property(object, &vector, (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")), report);
     }
 }
 
@@ -126,6 +144,7 @@ fn check_property(
     let Some((name, code)) = values.find(|(name, _)| *name == stated.text()) else {
         return report.add("6.1.8", &stated, "is not a value of this metric");
     };
+
     let in_vector = vector.split('/').find_map(|part| part.strip_prefix(metric)?.strip_prefix(':'));
     let agrees = match (name, in_vector) {
         ("NOT_DEFINED", Some(found)) => matches!(found, "X" | "ND"),
@@ -142,10 +161,20 @@ fn scores_v2(vector: &str) -> Option<Vec<f64>> {
     Some([vector.score(), vector.temporal_score(), vector.environmental_score()].map(v2::Score::value).into())
 }
 
-fn scores_v3(vector: &str) -> Option<Vec<f64>> {
+fn scores_v3(vector: &str, version: &str) -> Option<Vec<f64>> {
+    if !vector.starts_with(&format!("CVSS:{version}/")) {
+        return None;
+    }
+
     let vector: v3::Vector = vector.parse().ok()?;
     let factors = [vector.e.map(|it| it.score()), vector.rl.map(|it| it.score()), vector.rc.map(|it| it.score())];
     let temporal = factors.into_iter().flatten().fold(vector.score().value(), |score, factor| score * factor);
     let temporal = v3::Score::new(temporal).roundup_for_version(vector.minor_version);
     Some([vector.score(), temporal, vector.environmental_score()].map(v3::Score::value).into())
+}
+
+/// CVSS 4.0 has a single score.
+fn compute_v4_scores(vector: &str) -> Option<Vec<f64>> {
+    let vector: v4::Vector = vector.parse().ok()?;
+    Some(vec![vector.score().value()])
 }

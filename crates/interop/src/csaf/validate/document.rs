@@ -16,12 +16,16 @@ const PROFILES: [&str; 7] = [
     "withdrawn",
 ];
 
+/// Runs the mandatory CSAF tests of the document's languages, category, sharing group and licence.
 pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
     let Some(document) = root.get("document") else { return };
+
     for language in [document.get("lang"), document.get("source_lang")].iter().flatten() {
         let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
         report.require(exists, "6.1.12", language, "this language tag is not registered");
     }
+
+    // `source_lang` marks the document as a translation.
     if let Some(source) = document.get("source_lang") {
         let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
         report.require(!is_same, "6.1.28", &source, "equals the language of the document");
@@ -29,9 +33,15 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
         let is_translator = document.is("publisher/category", "translator");
         report.require(!is_translator, "6.1.15", &document, "a translator must state `source_lang`");
     }
-    document.get("category").iter().for_each(|category| check_category(category, report));
+
+    if let Some(category) = document.get("category") {
+        check_category(&category, report);
+    }
+
     if report.is_2_1() {
-        document.get("distribution/sharing_group").iter().for_each(|group| check_group(&document, group, report));
+        if let Some(group) = document.get("distribution/sharing_group") {
+            check_group(&document, &group, report);
+        }
         for licence in document.all("license_expression") {
             let is_valid = syntax::is_licence_expression(&licence.text());
             report.require(is_valid, "6.1.54", &licence, "invalid SPDX licence expression");
@@ -45,6 +55,7 @@ fn check_category(category: &LocatedValue<'_>, report: &mut ValidationReport) {
     if text.strip_prefix("csaf_").is_some_and(|name| name == "base" || profiles().any(|it| *it == name)) {
         return;
     }
+
     let letters = |text: &str| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
     let name = letters(&text);
     let is_reserved = text.to_lowercase().starts_with("csaf_")
@@ -57,9 +68,11 @@ fn check_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &m
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');
     let is_clear = document.is("distribution/tlp/label", "CLEAR");
+
     report.require(is_clear || !is_public, "6.1.38", group, "the public sharing group (Max UUID) requires TLP:CLEAR");
     let fits_clear = is_public || is_nobody && document.is("tracking/status", "draft");
     report.require(!is_clear || fits_clear, "6.1.39", group, "TLP:CLEAR requires the public sharing group (Max UUID)");
+
     for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
         match (applies, group.is("name", name)) {
             (false, true) => report.add("6.1.40", group, format!("the name `{name}` is reserved")),

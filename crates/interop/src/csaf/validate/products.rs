@@ -45,42 +45,36 @@ pub(super) struct ProductGroups<'a> {
 }
 
 impl<'a> ProductGroups<'a> {
+    /// Runs the mandatory tests of the product tree and of all references to it. Returns the groups that it
+    /// defines.
     pub(super) fn check(root: &LocatedValue<'a>, report: &mut ValidationReport) -> Self {
+        // Products are defined in branches, in a flat list, and as compositions of other products.
         let mut products = Vec::new();
         for branch in root.all("product_tree/branches/*") {
             check_branch(&branch, &mut Vec::new(), &mut products, report);
         }
         let composed = [root.all("product_tree/relationships/*"), root.all("product_tree/product_paths/*")].concat();
         products.extend(root.all("product_tree/full_product_names/*"));
-        products.extend(composed.iter().filter_map(|it| it.get("full_product_name")));
-        let mut defined = ProductIds::new();
-        for product in &products {
-            for id in product.all("product_id") {
-                report.require(defined.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
-            }
-            product.get("product_identification_helper").iter().for_each(|helper| check_helper(helper, report));
-        }
-        check_cycles(&composed, report);
+        products.extend(composed.iter().filter_map(|composition| composition.get("full_product_name")));
 
-        let mut groups = HashMap::new();
-        for group in root.all("product_tree/product_groups/*") {
-            let Some(id) = group.get("group_id") else { continue };
-            let members = group.all("product_ids/*").iter().map(LocatedValue::text).collect();
-            let is_new = groups.insert(id.text(), members).is_none();
-            report.require(is_new, "6.1.5", &id, "this group ID is already defined");
-        }
+        let product_ids = check_product_definitions(&products, report);
+        check_cycles(&composed, report);
+        let groups = check_group_definitions(root, report);
+
+        // Every ID that the document uses must be one of those.
         let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.all(path)).collect();
-        let references = (REFERENCES.iter().flat_map(|path| root.all(path)))
-            .chain(statements.iter().flat_map(|statement| statement.all("product_ids/*")))
-            .chain(composed.iter().flat_map(components));
-        for id in references {
-            let is_defined = defined.contains(&id.text());
+        let in_lists = REFERENCES.iter().flat_map(|path| root.all(path));
+        let in_statements = statements.iter().flat_map(|statement| statement.all("product_ids/*"));
+        let in_compositions = composed.iter().flat_map(components);
+        for id in in_lists.chain(in_statements).chain(in_compositions) {
+            let is_defined = product_ids.contains(&id.text());
             report.require(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
         }
         for id in statements.iter().flat_map(|statement| statement.all("group_ids/*")) {
             let is_defined = groups.contains_key(&id.text());
             report.require(is_defined, "6.1.4", &id, "the product tree does not define this group ID");
         }
+
         Self { groups, expansions: Cell::new(0) }
     }
 
@@ -101,18 +95,51 @@ impl<'a> ProductGroups<'a> {
     }
 }
 
+/// Checks that each product has a unique ID and a valid identification helper. Returns the IDs.
+fn check_product_definitions<'a>(products: &[LocatedValue<'a>], report: &mut ValidationReport) -> ProductIds<'a> {
+    let mut ids = ProductIds::new();
+    for product in products {
+        for id in product.all("product_id") {
+            report.require(ids.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
+        }
+        if let Some(helper) = product.get("product_identification_helper") {
+            check_helper(&helper, report);
+        }
+    }
+    ids
+}
+
+/// Checks that each group has a unique ID. Returns the product IDs of each group.
+fn check_group_definitions<'a>(
+    root: &LocatedValue<'a>,
+    report: &mut ValidationReport,
+) -> HashMap<Cow<'a, str>, Vec<Cow<'a, str>>> {
+    let mut groups = HashMap::new();
+    for group in root.all("product_tree/product_groups/*") {
+        let Some(id) = group.get("group_id") else { continue };
+        let members = group.all("product_ids/*").iter().map(LocatedValue::text).collect();
+        let is_new = groups.insert(id.text(), members).is_none();
+        report.require(is_new, "6.1.5", &id, "this group ID is already defined");
+    }
+    groups
+}
+
 fn components<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
     COMPONENTS.iter().flat_map(|path| composed.all(path)).collect()
 }
 
-/// `above` holds the categories of the ancestor branches.
+/// Checks a branch of the product tree and its descendants, and adds the products that they define to `products`.
+///
+/// `ancestors` holds the categories of the branches above it.
 fn check_branch<'a>(
     branch: &LocatedValue<'a>,
-    above: &mut Vec<Cow<'a, str>>,
+    ancestors: &mut Vec<Cow<'a, str>>,
     products: &mut Vec<LocatedValue<'a>>,
     report: &mut ValidationReport,
 ) {
     const RANGE_WORDS: [&str; 7] = ["after", "all", "before", "earlier", "later", "prior", "versions"];
+
+    // The name must be a single version or a range, as the category says.
     let category = branch.text_at("category");
     if let Some(name) = branch.get("name") {
         let text = name.text().to_lowercase();
@@ -123,21 +150,26 @@ fn check_branch<'a>(
             check_range(&name, report);
         }
     }
+
+    // CSAF 2.1 also limits how branches nest.
     if report.is_2_1() {
-        let is_above = |wanted: &str| above.iter().any(|known| known == wanted);
-        report.require(above.len() != BRANCH_DEPTH_MAX, "6.1.34", branch, "more than 30 branches are nested");
-        let is_stacked = category != "product_family" && is_above(&category);
+        let has_ancestor = |wanted: &str| ancestors.iter().any(|known| known == wanted);
+        report.require(ancestors.len() != BRANCH_DEPTH_MAX, "6.1.34", branch, "more than 30 branches are nested");
+
+        let is_stacked = category != "product_family" && has_ancestor(&category);
         report.require(!is_stacked, "6.1.57", branch, "a branch above it has the same category");
-        let is_mixed = category == "product_version" && is_above("product_version_range")
-            || category == "product_version_range" && is_above("product_version");
+
+        let is_mixed = category == "product_version" && has_ancestor("product_version_range")
+            || category == "product_version_range" && has_ancestor("product_version");
         report.require(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
     }
+
     products.extend(branch.get("product"));
-    above.push(category);
-    for inner in branch.all("branches/*") {
-        check_branch(&inner, above, products, report);
+    ancestors.push(category);
+    for child in branch.all("branches/*") {
+        check_branch(&child, ancestors, products, report);
     }
-    above.pop();
+    ancestors.pop();
 }
 
 /// The syntax of `vers:TYPE/CONSTRAINTS`, or of the constraints alone. Their order depends on the type, and is not checked.
@@ -149,30 +181,29 @@ fn check_range(name: &LocatedValue<'_>, report: &mut ValidationReport) {
         Some(typed) => typed.unwrap_or_default().1,
         None => &text,
     };
+
     let is_constraint = |constraint: &str| {
         let version = [">=", "<=", "!=", ">", "<", "="].iter().find_map(|sign| constraint.strip_prefix(sign));
         let version = version.unwrap_or(constraint);
         !version.is_empty() && !version.contains(|c: char| c.is_whitespace() || "<>=*/".contains(c))
     };
+
     let is_valid = constraints.split('|').all(is_constraint);
     report.require(is_valid, "6.1.50", name, "must be a range such as `vers:npm/>=2.0|<2.3` or `>=2.0|<2.3`");
     let is_single = is_valid && !constraints.contains(['|', '<', '>', '!']);
     report.require(!is_single, "6.1.59", name, "a single version needs the category product_version");
 }
 
+/// Checks the package URLs, file hashes, and model, serial and stock numbers that identify a product.
 fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     let purls = [helper.all("purl"), helper.all("purls/*")].concat();
-    let without_qualifiers = |purl: &LocatedValue<'_>| {
-        let text = purl.text();
-        let (rest, subpath) = text.split_once('#').unwrap_or((&text, ""));
-        format!("{}#{subpath}", rest.split('?').next().unwrap_or_default())
-    };
-    let first = purls.first().map(without_qualifiers);
+    let first = purls.first().map(strip_purl_qualifiers);
     for purl in &purls {
         report.require(syntax::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
-        let is_same = Some(without_qualifiers(purl)) == first;
+        let is_same = Some(strip_purl_qualifiers(purl)) == first;
         report.require(is_same, "6.1.42", purl, "the package URLs of a product may differ in their qualifiers only");
     }
+
     for file in helper.all("hashes/*") {
         let mut seen = HashSet::new();
         for algorithm in file.all("file_hashes/*/algorithm") {
@@ -180,6 +211,8 @@ fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
             report.require(is_new, "6.1.25", &algorithm, "the file already has a hash with this algorithm");
         }
     }
+
+    // CSAF 2.1 allows one wildcard in each number. Escaped backslashes and stars do not count.
     if report.is_2_1() {
         for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
             for number in helper.all(path) {
@@ -190,25 +223,42 @@ fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     }
 }
 
+/// Turns `package?qualifiers#subpath` into `package#subpath`.
+fn strip_purl_qualifiers(purl: &LocatedValue<'_>) -> String {
+    let text = purl.text();
+    let (rest, subpath) = text.split_once('#').unwrap_or((&text, ""));
+    format!("{}#{subpath}", rest.split('?').next().unwrap_or_default())
+}
+
 /// Finds products that are defined in terms of themselves, by topological sort: whatever remains depends on a cycle.
 fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
-    let ids: Vec<_> = composed.iter().map(|it| it.text_at("full_product_name/product_id")).collect();
-    let numbers: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
-    let mut users = HashMap::<usize, Vec<usize>>::new();
+    let ids: Vec<_> = composed.iter().map(|composition| composition.text_at("full_product_name/product_id")).collect();
+    let index_by_id: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
+
+    // For each product, record which others are built from it, and how many composed products it is built from.
+    let mut dependents = HashMap::<usize, Vec<usize>>::new();
     let mut unresolved = Vec::new();
-    for (number, product) in composed.iter().enumerate() {
-        let needs: Vec<_> = components(product).iter().filter_map(|id| numbers.get(&*id.text()).copied()).collect();
-        needs.iter().for_each(|need| users.entry(*need).or_default().push(number));
-        unresolved.push(needs.len());
+    for (index, product) in composed.iter().enumerate() {
+        let dependencies: Vec<_> =
+            components(product).iter().filter_map(|id| index_by_id.get(&*id.text()).copied()).collect();
+        for dependency in &dependencies {
+            dependents.entry(*dependency).or_default().push(index);
+        }
+        unresolved.push(dependencies.len());
     }
-    let mut ready: Vec<usize> = (0..composed.len()).filter(|number| unresolved.get(*number) == Some(&0)).collect();
-    while let Some(number) = ready.pop() {
-        for user in users.remove(&number).unwrap_or_default() {
-            let Some(count) = unresolved.get_mut(user) else { continue };
+
+    // Resolve the products that wait for nothing, which may free their dependents in turn.
+    let mut ready: Vec<usize> = (0..composed.len()).filter(|index| unresolved.get(*index) == Some(&0)).collect();
+    while let Some(index) = ready.pop() {
+        for dependent in dependents.remove(&index).unwrap_or_default() {
+            let Some(count) = unresolved.get_mut(dependent) else { continue };
             *count -= 1;
-            ready.extend((*count == 0).then_some(user));
+            if *count == 0 {
+                ready.push(dependent);
+            }
         }
     }
+
     for (product, count) in composed.iter().zip(unresolved) {
         report.require(count == 0, "6.1.3", product, "the definition of this product is circular");
     }

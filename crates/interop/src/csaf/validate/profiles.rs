@@ -4,17 +4,14 @@ use super::ValidationReport;
 use super::node::LocatedValue;
 use super::products::{ProductGroups, ProductIds};
 
+/// Checks the requirements of the CSAF profile that the document's category names. Other categories have none.
 pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     let Some(document) = root.get("document") else { return };
     let category = document.text_at("category");
+
     match (&*category, report.is_2_1()) {
         ("csaf_informational_advisory" | "csaf_security_incident_response", _) => {
-            let is_text =
-                |it: &LocatedValue<'_>| matches!(&*it.text(), "description" | "details" | "general" | "summary");
-            let has_text = document.all("notes/*/category").iter().any(is_text);
-            report.require(has_text, "6.1.27.1", &document, "lacks a description, details, general or summary note");
-            let has_source = document.all("references/*").iter().any(|it| !it.is("category", "self"));
-            report.require(has_source, "6.1.27.2", &document, "lacks an external reference");
+            check_notes_and_references(&document, report);
             if category == "csaf_informational_advisory" {
                 forbid(root, "vulnerabilities", "6.1.27.3", report);
             }
@@ -22,6 +19,7 @@ pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, repor
         ("csaf_security_advisory" | "csaf_vex", _) | ("csaf_deprecated_security_advisory", true) => {
             demand(root, "product_tree", "6.1.27.4", report);
             demand(root, "vulnerabilities", "6.1.27.11", report);
+
             for vulnerability in root.all("vulnerabilities/*") {
                 demand(&vulnerability, "notes", "6.1.27.5", report);
                 if category == "csaf_vex" {
@@ -39,6 +37,18 @@ pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, repor
     }
 }
 
+/// Checks that an informational advisory or an incident response explains itself and cites a source.
+fn check_notes_and_references(document: &LocatedValue<'_>, report: &mut ValidationReport) {
+    let categories = document.all("notes/*/category");
+    let has_text = categories
+        .iter()
+        .any(|category| matches!(&*category.text(), "description" | "details" | "general" | "summary"));
+    report.require(has_text, "6.1.27.1", document, "lacks a description, details, general or summary note");
+
+    let has_source = document.all("references/*").iter().any(|reference| !reference.is("category", "self"));
+    report.require(has_source, "6.1.27.2", document, "lacks an external reference");
+}
+
 fn demand(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
     if !node.has(path) {
         report.add(test, node, format!("this profile needs `{path}`"));
@@ -49,53 +59,81 @@ fn forbid(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut 
     node.get(path).iter().for_each(|found| report.add(test, found, "is not allowed in this CSAF profile"));
 }
 
+/// Checks a vulnerability against the VEX profile, which demands a status and a statement for each product.
 fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
-    let has_status = vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|it| all.has(it)));
+    let has_status =
+        vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|status| all.has(status)));
     report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
-    let mut covers = |statements: Vec<LocatedValue<'a>>, products: &str, test, message| {
-        let covered: ProductIds<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
-        for product in vulnerability.all(products) {
-            report.require(covered.contains(&product.text()), test, &product, message);
-        }
-    };
+
+    // A product that is not affected needs a justification.
     let mut impacts = vulnerability.all("threats/*");
     impacts.retain(|threat| threat.is("category", "impact"));
     impacts.extend(vulnerability.all("flags/*"));
     let unaffected = "product_status/known_not_affected/*";
-    covers(impacts, unaffected, "6.1.27.9", "no flag or impact statement names this product");
+    for product in find_uncovered_products(vulnerability.all(unaffected), &impacts, tree) {
+        report.add("6.1.27.9", &product, "no flag or impact statement names this product");
+    }
+
+    // An affected product needs a remediation.
     let actions = vulnerability.all("remediations/*");
-    covers(actions, "product_status/known_affected/*", "6.1.27.10", "no remediation names this product");
+    for product in find_uncovered_products(vulnerability.all("product_status/known_affected/*"), &actions, tree) {
+        report.add("6.1.27.10", &product, "no remediation names this product");
+    }
+
+    // Without a CVE, another ID must apply to each product. An ID that names no product applies to all.
     if !vulnerability.has("cve") {
         let ids = vulnerability.all("ids/*");
         if ids.is_empty() {
             report.add("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
         } else if ids.iter().all(|id| id.has("product_ids") || id.has("group_ids")) {
-            covers(ids, "product_status/*/*", "6.1.27.8", "no vulnerability ID applies to this product");
+            for product in find_uncovered_products(vulnerability.all("product_status/*/*"), &ids, tree) {
+                report.add("6.1.27.8", &product, "no vulnerability ID applies to this product");
+            }
         }
     }
 }
 
+/// Those `products` that none of the `statements` names, directly or through a group.
+fn find_uncovered_products<'a>(
+    mut products: Vec<LocatedValue<'a>>,
+    statements: &[LocatedValue<'a>],
+    tree: &ProductGroups<'a>,
+) -> Vec<LocatedValue<'a>> {
+    let covered: ProductIds<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
+    products.retain(|product| !covered.contains(&product.text()));
+    products
+}
+
+/// Checks that a withdrawn or superseded advisory has no content left, and says why it has ended.
 fn check_ended(root: &LocatedValue<'_>, document: &LocatedValue<'_>, report: &mut ValidationReport) {
     forbid(root, "vulnerabilities", "6.1.27.3", report);
     forbid(root, "product_tree", "6.1.27.15", report);
+
     let notes = document.all("notes/*");
     let is_description = |note: &LocatedValue<'_>| note.is("category", "description");
     report.require(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
+
     let has_history = document.all("tracking/revision_history/*").len() >= 2;
     report.require(has_history, "6.1.27.16", document, "needs two or more revisions");
+
+    // The remaining tests look for English titles, so they do not apply to other languages.
     if !matches!(document.text_at("lang").to_lowercase().split('-').next(), Some("" | "en")) {
         return;
     }
+
     let is_withdrawn = document.is("category", "csaf_withdrawn");
     let test = if is_withdrawn { "6.1.27.17" } else { "6.1.27.18" };
     let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
     let reasons: Vec<_> = notes.iter().filter(|note| note.is("title", title)).collect();
-    if !matches!(reasons.as_slice(), [one] if is_description(one)) {
+    if !matches!(reasons.as_slice(), [reason] if is_description(reason)) {
         report.add(test, document, format!("needs exactly one description note with the title `{title}`"));
     }
+
+    // A superseded advisory must link to its successor.
     let mut successors = document.all("references/*");
     successors.retain(|reference| reference.text_at("summary").starts_with("Superseding Document"));
-    let has_successor = !successors.is_empty() && successors.iter().all(|it| it.is("category", "external"));
+    let has_successor =
+        !successors.is_empty() && successors.iter().all(|successor| successor.is("category", "external"));
     report.require(is_withdrawn || has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
 }

@@ -8,23 +8,28 @@ use super::{ValidationReport, structure};
 use crate::json::Kind;
 
 impl SchemaShape {
-    /// Reports each violation under the name `test`.
+    /// Checks that `node` has this shape, recursively. Reports each violation under the name `test`.
     pub(super) fn check(self, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
         let text = node.value.text();
         match self {
             Self::Text => {
                 report.require(text.is_some_and(|text| !text.is_empty()), test, node, "must be a non-empty string");
             }
-            Self::Matching(accepts, what) if !text.as_deref().is_some_and(accepts) => {
-                report.add(test, node, format!("must be {what}"));
+            Self::Matching(is_valid, description) => {
+                if !text.as_deref().is_some_and(is_valid) {
+                    report.add(test, node, format!("must be {description}"));
+                }
             }
-            Self::OneOf(words) if !text.is_some_and(|text| words.split(' ').any(|word| word == text)) => {
-                report.add(test, node, format!("must be one of {}", words.replace(' ', ", ")));
+            Self::OneOf(choices) => {
+                let is_listed = text.is_some_and(|text| choices.split(' ').any(|choice| choice == text));
+                if !is_listed {
+                    report.add(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
+                }
             }
-            Self::Matching(..) | Self::OneOf(_) => {}
             Self::Boolean => {
                 report.require(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
             }
+
             Self::AnyObject => {
                 report.require(node.members().next().is_some(), test, node, "must be a non-empty object")
             }
@@ -32,15 +37,13 @@ impl SchemaShape {
             Self::List(item) => item.check_items(1, test, node, report),
             Self::Set(items_min, item) => {
                 item.check_items(items_min, test, node, report);
-                let mut seen = HashSet::new();
-                for item in node.items() {
-                    // Parsing sorts the keys and unifies the escapes.
-                    let parsed = serde_json::from_str::<serde_json::Value>(item.value.raw);
-                    let is_new = seen.insert(parsed.map_or_else(|_| item.value.raw.to_owned(), |it| it.to_string()));
-                    report.require(is_new, test, &item, "repeats an earlier item");
-                }
+                check_distinct_items(test, node, report);
             }
-            Self::Changed(old, new) => (if report.is_2_1() { new } else { old }).check(test, node, report),
+
+            Self::Changed(shape_2_0, shape_2_1) => {
+                let shape = if report.is_2_1() { shape_2_1 } else { shape_2_0 };
+                shape.check(test, node, report);
+            }
             Self::Test(test, shape) => shape.check(test, node, report),
             Self::Branch => {
                 structure::BRANCH.check(test, node, report);
@@ -58,6 +61,20 @@ impl SchemaShape {
     }
 }
 
+/// Reports each item of `list` that equals an earlier one.
+fn check_distinct_items(test: &'static str, list: &LocatedValue<'_>, report: &mut ValidationReport) {
+    let mut seen = HashSet::new();
+    for item in list.items() {
+        // Parsing sorts the keys and unifies the escapes.
+        let canonical = match serde_json::from_str::<serde_json::Value>(item.value.raw) {
+            Ok(parsed) => parsed.to_string(),
+            Err(_) => item.value.raw.to_owned(),
+        };
+        report.require(seen.insert(canonical), test, &item, "repeats an earlier item");
+    }
+}
+
+/// Checks an object against those `fields` that exist in the document's CSAF version.
 fn check_object(
     members_min: usize,
     fields: &[SchemaField],
@@ -68,15 +85,19 @@ fn check_object(
     let Kind::Object(members) = &node.value.kind else { return report.add(test, node, "must be an object") };
     let version = report.version;
     let fields = fields.iter().filter(|field| field.only_in.is_none_or(|only| only == version));
+
     for field in fields.clone().filter(|field| field.is_required && !node.has(field.name)) {
         report.add(test, node, format!("lacks `{}`", field.name));
     }
     if members.len() < members_min {
         report.add(test, node, format!("must have {members_min} or more members"));
     }
+
     for (key, member) in node.members() {
         match fields.clone().find(|field| field.name == key) {
             Some(field) => field.shape.check(test, &member, report),
+
+            // CSAF 2.0 tolerates unknown members.
             None => report.require(!report.is_2_1(), test, &member, "is not a member that CSAF 2.1 allows here"),
         }
     }

@@ -81,7 +81,12 @@ pub(super) fn is_language_tag(text: &str) -> bool {
 pub(in crate::csaf) fn timestamp(text: &str) -> Option<Timestamp> {
     /// The length of `2026-01-01T00:00:00.` plus nine digits. Precision beyond nanoseconds is dropped.
     const PRECISE_BYTES: usize = 29;
-    let offset = text.rfind(['Z', 'z', '+', '-']).filter(|_| is_rfc_3339(text))?;
+
+    if !is_rfc_3339(text) {
+        return None;
+    }
+
+    let offset = text.rfind(['Z', 'z', '+', '-'])?;
     format!("{}{}", text.get(..offset.min(PRECISE_BYTES))?, text.get(offset..)?).parse().ok()
 }
 
@@ -100,6 +105,7 @@ pub(super) fn is_complete_purl(text: &str) -> bool {
     let (path, qualifiers) = text.split_once('?').unwrap_or((text, ""));
     let (kind, rest) = path.trim_start_matches("pkg:").split_once('/').unwrap_or_default();
     let (namespace, name) = rest.rsplit_once('/').unwrap_or(("", rest));
+
     let is_key = |key: &str| {
         key.starts_with(|c: char| !c.is_ascii_digit())
             && key.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
@@ -121,6 +127,7 @@ pub(super) fn is_licence_expression(text: &str) -> bool {
     let mut depth = 0_usize;
     let mut wants_licence = true;
     let mut may_have_exception = false;
+
     let mut words = spaced.split_whitespace();
     while let Some(word) = words.next() {
         let follows_licence = std::mem::take(&mut may_have_exception);

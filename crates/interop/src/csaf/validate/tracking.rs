@@ -15,45 +15,87 @@ fn version(node: &LocatedValue<'_>) -> Option<Version> {
     Some(Version { build: BuildMetadata::EMPTY, ..version })
 }
 
-/// Returns the time of the newest revision, unless the document is a draft.
+/// Checks that the document's version, status and revision history agree.
+///
+/// Returns the time of the newest revision, or `None` for a draft or if a member is unreadable.
 pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> Option<Timestamp> {
     let tracking = root.get("document/tracking")?;
-    let stated = tracking.get("version")?;
+    let document_version = tracking.get("version")?;
     let is_draft = tracking.is("status", "draft");
-    let mut current = version(&stated)?;
+    let mut current = version(&document_version)?;
+
     let is_unreleased = current.major == 0 || !current.pre.is_empty();
     let status = tracking.get("status")?;
     report.require(is_draft || !is_unreleased, "6.1.17", &status, "this version needs the status draft");
     let is_allowed = is_draft || current.pre.is_empty();
-    report.require(is_allowed, "6.1.20", &stated, "only a draft may have a pre-release version");
+    report.require(is_allowed, "6.1.20", &document_version, "only a draft may have a pre-release version");
+
+    let mut history = read_history(&tracking, &document_version, report)?;
+    check_history_order(&history, report);
+
+    // A draft may be a pre-release of its newest revision.
+    let mut newest = history.pop()?;
+    if is_draft {
+        current.pre = Prerelease::EMPTY;
+        newest.number.pre = Prerelease::EMPTY;
+    }
+    report.require(
+        current == newest.number,
+        "6.1.16",
+        &document_version,
+        "differs from the number of the newest revision",
+    );
+
+    if is_draft { None } else { Some(newest.date) }
+}
+
+/// An entry of the revision history.
+struct Revision<'a> {
+    date: Timestamp,
+    number: Version,
+    /// Where the number stands in the document.
+    node: LocatedValue<'a>,
+}
+
+/// Checks the number of each revision, and returns the revisions, oldest first. Returns `None` if one is unreadable.
+fn read_history<'a>(
+    tracking: &LocatedValue<'a>,
+    document_version: &LocatedValue<'_>,
+    report: &mut ValidationReport,
+) -> Option<Vec<Revision<'a>>> {
+    let is_draft = tracking.is("status", "draft");
 
     let mut history = Vec::new();
     let mut seen = HashSet::new();
     for revision in tracking.all("revision_history/*") {
         let node = revision.get("number")?;
         let number = version(&node)?;
+
         report.require(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
         report.require(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
         report.require(seen.insert(node.text()), "6.1.22", &node, "this version is listed twice");
-        let is_alike = node.text().contains('.') == stated.text().contains('.');
+        let is_alike = node.text().contains('.') == document_version.text().contains('.');
         report.require(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
-        history.push((syntax::timestamp(&revision.text_at("date"))?, number, node));
+
+        let date = syntax::timestamp(&revision.text_at("date"))?;
+        history.push(Revision { date, number, node });
     }
-    history.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
+
+    history.sort_by(|one, other| (one.date, &one.number).cmp(&(other.date, &other.number)));
+    Some(history)
+}
+
+/// Checks that the numbers rise with the dates, and skip no major version.
+fn check_history_order(history: &[Revision<'_>], report: &mut ValidationReport) {
     let mut highest: Option<&Version> = None;
-    for (_, number, node) in &history {
+    for Revision { number, node, .. } in history {
         let is_ascending = highest.is_none_or(|highest| highest <= number);
         report.require(is_ascending, "6.1.14", node, "a revision with an earlier date has a higher number");
+
         let next = highest.map_or(1, |highest| highest.major.saturating_add(1));
         if number.major > next {
             report.add("6.1.21", node, format!("version {next} is missing before this revision"));
         }
         highest = highest.max(Some(number));
     }
-    let (released, mut newest, _) = history.pop()?;
-    if is_draft {
-        (current.pre, newest.pre) = (Prerelease::EMPTY, Prerelease::EMPTY);
-    }
-    report.require(current == newest, "6.1.16", &stated, "differs from the number of the newest revision");
-    (!is_draft).then_some(released)
 }

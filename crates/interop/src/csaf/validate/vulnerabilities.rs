@@ -44,6 +44,8 @@ impl ProductStatusGroup {
 
 type ProductStatuses<'a> = HashMap<Cow<'a, str>, ProductStatusGroup>;
 
+/// Runs the mandatory CSAF tests of each vulnerability.
+///
 /// `released` is the time of the newest revision, unless the document is a draft.
 pub(super) fn check<'a>(
     root: &LocatedValue<'a>,
@@ -55,17 +57,24 @@ pub(super) fn check<'a>(
     let vulnerabilities = root.all("vulnerabilities/*");
     let is_clear = root.is("document/distribution/tlp/label", "CLEAR");
     let tracking_id = root.text_at("document/tracking/id");
+
     for vulnerability in &vulnerabilities {
         for cve in vulnerability.all("cve") {
             report.require(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
         }
-        vulnerability.all("cwe").iter().chain(&vulnerability.all("cwes/*")).for_each(|it| cwe::check(it, report));
+        for weakness in vulnerability.all("cwe").iter().chain(&vulnerability.all("cwes/*")) {
+            cwe::check(weakness, report);
+        }
+
         let statuses = check_statuses(vulnerability, report);
         check_statements(vulnerability, tree, report);
         check_metrics(vulnerability, report);
+
         if report.is_2_1() {
             check_remediations(vulnerability, tree, &statuses, report);
             check_times(vulnerability, released, is_clear, report);
+
+            // An SSVC decision must target this vulnerability. The document's ID will do if there is no other one.
             let mut ids: ProductIds<'a> = vulnerability.all("ids/*/text").iter().map(LocatedValue::text).collect();
             ids.insert(vulnerability.text_at("cve"));
             for target in vulnerability.all("metrics/*/content/ssvc_v2/target_ids/*") {
@@ -96,12 +105,14 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
             report.require(names_any, test, &statement, "needs `product_ids` or `group_ids`");
         }
     }
+
     let mut flagged = ProductIds::new();
     for flag in vulnerability.all("flags/*") {
         let products = tree.products_of(&flag);
         report.require(products.is_disjoint(&flagged), "6.1.33", &flag, "an earlier flag names one of its products");
         flagged.extend(products);
     }
+
     let mut seen = HashSet::new();
     for involvement in vulnerability.all("involvements/*") {
         let Some(date) = timestamp(&involvement.text_at("date")) else { continue };
@@ -110,13 +121,17 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
     }
 }
 
+/// Checks each CVSS object, and that no source rates a product twice in one CVSS version, or both with and without
+/// CVSS.
 fn check_metrics(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
-    let mut scored = HashSet::new();
-    let mut rated = HashMap::new();
+    let mut seen_scores = HashSet::new();
+    let mut uses_cvss = HashMap::new();
     for metric in [vulnerability.all("scores/*"), vulnerability.all("metrics/*")].concat() {
+        // CSAF 2.1 wraps the scores in `content`, and 2.0 does not.
         let content = metric.get("content").unwrap_or_else(|| metric.clone());
         let source = metric.text_at("source");
         let products = metric.all("products/*");
+
         for (key, member) in content.members() {
             let is_cvss = matches!(key, "cvss_v2" | "cvss_v3" | "cvss_v4");
             if is_cvss {
@@ -124,64 +139,85 @@ fn check_metrics(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport
             } else if key != "qualitative_severity_rating" {
                 continue;
             }
+
             for product in &products {
-                let is_new = !is_cvss || scored.insert((product.text(), source.clone(), member.text_at("version")));
+                let is_new =
+                    !is_cvss || seen_scores.insert((product.text(), source.clone(), member.text_at("version")));
                 report.require(is_new, "6.1.7", product, "this product already has a score of that CVSS version");
-                let is_alike = *rated.entry((product.text(), source.clone())).or_insert(is_cvss) == is_cvss;
+
+                // The first rating of a product decides which kind its source uses.
+                let is_alike = *uses_cvss.entry((product.text(), source.clone())).or_insert(is_cvss) == is_cvss;
                 report.require(is_alike, "6.1.56", product, "this product has both CVSS and a qualitative rating");
             }
         }
     }
 }
 
+/// Remediation categories that rule out every other one.
+const EXCLUSIVE: [&str; 2] = ["none_available", "optional_patch"];
+/// Remediation categories that rule out each other.
+const FIXES: [&str; 3] = ["fix_planned", "no_fix_planned", "vendor_fix"];
+
+/// Whether two remediation categories cannot apply to the same product.
+fn are_contradictory(one: &str, other: &str) -> bool {
+    let is_either_exclusive = EXCLUSIVE.contains(&one) || EXCLUSIVE.contains(&other);
+    let are_both_fixes = FIXES.contains(&one) && FIXES.contains(&other);
+    one != other && (is_either_exclusive || are_both_fixes)
+}
+
+/// Checks that no remediation contradicts the status of a product, or an earlier remediation of it.
 fn check_remediations<'a>(
     vulnerability: &LocatedValue<'a>,
     tree: &ProductGroups<'a>,
     statuses: &ProductStatuses<'a>,
     report: &mut ValidationReport,
 ) {
-    const EXCLUSIVE: [&str; 2] = ["none_available", "optional_patch"];
-    const FIXES: [&str; 3] = ["fix_planned", "no_fix_planned", "vendor_fix"];
-    let mut categories: HashMap<Cow<'a, str>, BTreeSet<&str>> = HashMap::new();
+    let mut categories_by_product: HashMap<Cow<'a, str>, BTreeSet<&str>> = HashMap::new();
     for remediation in vulnerability.all("remediations/*") {
+        // The schema check reports unknown categories.
         let mut known = EXCLUSIVE.into_iter().chain(FIXES).chain(["mitigation", "workaround"]);
         let Some(category) = known.find(|known| remediation.is("category", known)) else { continue };
-        let contradicts = |other: &&str| {
-            let both = [category, *other];
-            category != *other
-                && (both.iter().any(|it| EXCLUSIVE.contains(it)) || both.iter().all(|it| FIXES.contains(it)))
-        };
+
         let mut fits_others = true;
         let mut fits_status = true;
         for product in tree.products_of(&remediation) {
             fits_status &= !statuses.get(&product).is_some_and(|status| status.excludes(category));
-            let earlier = categories.entry(product).or_default();
-            fits_others &= !earlier.iter().any(contradicts);
+
+            let earlier = categories_by_product.entry(product).or_default();
+            fits_others &= !earlier.iter().any(|other| are_contradictory(category, other));
             earlier.insert(category);
         }
+
         report.require(fits_others, "6.1.35", &remediation, "contradicts an earlier remediation of a product");
         report.require(fits_status, "6.1.36", &remediation, "contradicts the status of a product");
     }
 }
 
+/// Checks that the vulnerability's times are in order, and not after `released`, the time of the newest revision.
 fn check_times(
     vulnerability: &LocatedValue<'_>,
     released: Option<Timestamp>,
     is_clear: bool,
     report: &mut ValidationReport,
 ) {
+    // An advisory that is not yet public (TLP:CLEAR) may announce a future disclosure.
+    let latest_disclosure = if is_clear { released } else { None };
     let tests = [
-        ("6.1.45", "disclosure_date", released.filter(|_| is_clear)),
+        ("6.1.45", "disclosure_date", latest_disclosure),
         ("6.1.49", "metrics/*/content/ssvc_v2/timestamp", released),
         ("6.1.51", "metrics/*/content/epss/timestamp", released),
         ("6.1.52", "first_known_exploitation_dates/*/date", released),
         ("6.1.52", "first_known_exploitation_dates/*/exploitation_date", released),
     ];
     for (test, path, latest) in tests {
-        for time in vulnerability.all(path).iter().filter(|_| latest.is_some()) {
+        if latest.is_none() {
+            continue;
+        }
+        for time in &vulnerability.all(path) {
             report.require(timestamp(&time.text()) <= latest, test, time, "is later than the newest revision");
         }
     }
+
     for known in vulnerability.all("first_known_exploitation_dates/*") {
         let is_ordered = timestamp(&known.text_at("exploitation_date")) <= timestamp(&known.text_at("date"));
         report.require(is_ordered, "6.1.53", &known, "`exploitation_date` is later than `date`");
