@@ -6,7 +6,7 @@ use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use super::events::{ObjectWriter, read_events};
+use super::events::{Event, ObjectWriter, read_events};
 use super::labels::not_intelmq;
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
@@ -53,20 +53,32 @@ impl Batch {
         self.write_with(events, None)
     }
 
+    /// Serialises the batch with its `events`, and with `skipped`, a JSON array that lists the file's invalid
+    /// events.
     pub(super) fn write_with(&self, events: &str, skipped: Option<&str>) -> String {
         let mut document = ObjectWriter::default();
         document.put_text("__type", "Batch");
         document.put_text("uuid", &self.uuid.hyphenated());
-        self.timestamp.inspect(|seconds| document.put("timestamp", &seconds.to_string()));
+        if let Some(seconds) = self.timestamp {
+            document.put("timestamp", &seconds.to_string());
+        }
         document.put_text("title", &self.title());
-        self.feed.as_ref().inspect(|feed| document.put_text("feed", feed));
-        self.default_tlp.inspect(|tlp| document.put_text("default_tlp", tlp.label().trim_start_matches("TLP:")));
+        if let Some(feed) = &self.feed {
+            document.put_text("feed", feed);
+        }
+
+        if let Some(tlp) = self.default_tlp {
+            document.put_text("default_tlp", tlp.label().trim_start_matches("TLP:"));
+        }
         if let Some(country) = self.notify {
             document.put_text("notify", country.as_str());
             // Recipients derive an object's kind from its tags.
             document.put("tags", r#"["cresset:information=\"victim-notification\""]"#);
         }
-        skipped.inspect(|skipped| document.put(SKIPPED, skipped));
+
+        if let Some(skipped) = skipped {
+            document.put(SKIPPED, skipped);
+        }
         document.put(EVENTS, &format!("[{events}]"));
         document.finish()
     }
@@ -75,6 +87,7 @@ impl Batch {
         if !is_batch(document) || document.fields().any(|(key, _)| !KEYS.contains(&key)) {
             return Err(not_intelmq("expected a batch without unknown fields"));
         }
+
         let events = document.get(EVENTS).filter(|events| events.is_array());
         let colour = |text: &str| if let Label::Tlp(tlp) = Label::of_colour(text) { Some(tlp) } else { None };
         let uuid = optional(document, "uuid", |text| ObjectUuid::parse_hyphenated(text).ok());
@@ -106,40 +119,78 @@ pub(super) fn inside<'a>(array: &Value<'a>) -> &'a str {
 
 /// Groups a file's events into unversioned batches, one batch per line. The first batch lists the invalid events.
 pub(super) fn batches_of_file(text: &[u8], secret: &[u8; 32]) -> Result<String, IntakeError> {
-    let mut feeds = BTreeMap::<Option<String>, Vec<(usize, String)>>::new();
-    let mut skipped = Vec::new();
-    read_events(text, |line, event| {
-        let served = || Err("this event was exported from a hub, so it is already shared".to_owned());
-        let event = match event.and_then(|event| if event.is_served { served() } else { Ok(event) }) {
-            Ok(event) => event,
-            Err(cause) => return skipped.extend((skipped.len() <= SKIPPED_MAX).then_some((line, cause))),
-        };
-        let batches = feeds.entry(event.feed).or_default();
-        match batches.last_mut().filter(|(count, events)| *count < BATCH_EVENTS_MAX && events.len() < BATCH_BYTES_MAX) {
-            Some((count, events)) => {
-                *count += 1;
-                events.extend([",", &event.json]);
-            }
-            None => batches.push((1, event.json)),
+    let mut events = GroupedEvents::default();
+    read_events(text, |line, event| match event {
+        Ok(event) if event.is_served => {
+            events.skip_event(line, "this event was exported from a hub, so it is already shared".to_owned())
         }
+        Ok(event) => events.add_event(event),
+        Err(cause) => events.skip_event(line, cause),
     })?;
-    if feeds.is_empty() || skipped.len() > SKIPPED_MAX {
-        let hint = "publish events as IntelMQ's file output writes them";
-        let cause = |(line, cause): &(usize, String)| format!("invalid IntelMQ event in line {line}: {cause}");
-        return Err(IntakeError::new(skipped.first().map_or("the file has no event".to_owned(), cause), hint));
+
+    if events.feeds.is_empty() || events.skipped.len() > SKIPPED_MAX {
+        let cause = match events.skipped.first() {
+            Some((line, cause)) => format!("invalid IntelMQ event in line {line}: {cause}"),
+            None => "the file has no event".to_owned(),
+        };
+        return Err(IntakeError::new(cause, "publish events as IntelMQ's file output writes them"));
     }
-    let listed = skipped.iter().map(|(line, cause)| json!({ "line": line, "cause": cause }));
-    let mut skipped = (!skipped.is_empty()).then(|| serde_json::Value::from_iter(listed).to_string());
+
     let namespace = ObjectUuid(secret.first_chunk().copied().unwrap_or_default());
-    let mut document = String::new();
-    for (feed, batches) in feeds {
-        // Chain the UUIDs, because two batches of a file can have identical events.
-        let mut uuid = namespace;
-        for (_, events) in batches {
-            uuid = derived_uuid(&uuid, &events);
-            let batch = Batch { uuid, timestamp: None, feed: feed.clone(), default_tlp: None, notify: None };
-            document.extend([batch.write_with(&events, skipped.take().as_deref()).as_str(), "\n"]);
+    Ok(events.write_batches(namespace))
+}
+
+/// The events of a file, by feed and batch.
+#[derive(Default)]
+struct GroupedEvents {
+    feeds: BTreeMap<Option<String>, Vec<EventList>>,
+    /// The line and the fault of each invalid event.
+    skipped: Vec<(usize, String)>,
+}
+
+/// The events of one batch.
+struct EventList {
+    count: usize,
+    /// JSON objects, separated by commas.
+    json: String,
+}
+
+impl GroupedEvents {
+    fn add_event(&mut self, event: Event) {
+        let lists = self.feeds.entry(event.feed).or_default();
+        match lists.last_mut() {
+            Some(list) if list.count < BATCH_EVENTS_MAX && list.json.len() < BATCH_BYTES_MAX => {
+                list.count += 1;
+                list.json.extend([",", &event.json]);
+            }
+            _ => lists.push(EventList { count: 1, json: event.json }),
         }
     }
-    Ok(document)
+
+    fn skip_event(&mut self, line: usize, cause: String) {
+        // One entry beyond the limit shows that it was exceeded.
+        if self.skipped.len() <= SKIPPED_MAX {
+            self.skipped.push((line, cause));
+        }
+    }
+
+    fn write_batches(self, namespace: ObjectUuid) -> String {
+        let mut skipped = None;
+        if !self.skipped.is_empty() {
+            let entries = self.skipped.iter().map(|(line, cause)| json!({ "line": line, "cause": cause }));
+            skipped = Some(serde_json::Value::from_iter(entries).to_string());
+        }
+
+        let mut document = String::new();
+        for (feed, lists) in self.feeds {
+            // Chain the UUIDs, because two batches of a file can have identical events.
+            let mut uuid = namespace;
+            for events in lists {
+                uuid = derived_uuid(&uuid, &events.json);
+                let batch = Batch { uuid, timestamp: None, feed: feed.clone(), default_tlp: None, notify: None };
+                document.extend([batch.write_with(&events.json, skipped.take().as_deref()).as_str(), "\n"]);
+            }
+        }
+        document
+    }
 }

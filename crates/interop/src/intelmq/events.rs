@@ -44,8 +44,11 @@ pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, Strin
         }
         visit(line, event);
     })?;
-    restricting
-        .map_or(Ok(()), |cause| Err(IntakeError::new(cause, "correct that event, so that its restriction applies")))
+
+    match restricting {
+        Some(cause) => Err(IntakeError::new(cause, "correct that event, so that its restriction applies")),
+        None => Ok(()),
+    }
 }
 
 /// Whether an event's text restricts the whole file. Skipping such an event would lose the restriction.
@@ -63,6 +66,7 @@ fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event
         }
         return Ok(());
     }
+
     let mut line = 1;
     let mut counted = 0;
     let read = each_value(text, |value| {
@@ -104,9 +108,11 @@ impl Event {
         if !is_event(value) {
             return Err("no IntelMQ event field found".to_owned());
         }
+
         if !fields.iter().any(|(key, member)| is_group(key, member)) {
             return Self::of_flat(value);
         }
+
         let mut flat = ObjectWriter::default();
         flatten("", value, &mut flat)?;
         let flat = flat.finish();
@@ -117,7 +123,11 @@ impl Event {
     fn of_flat(event: &Value<'_>) -> Result<Self, String> {
         check(event)?;
         let feed = feed_of(event).map(Cow::into_owned);
-        let victim_country = victim_country(event).filter(|_| is_routable(event));
+        let mut victim_country = victim_country(event);
+        if victim_country.is_some() && !is_routable(event) {
+            victim_country = None;
+        }
+
         // Line breaks inside strings are escaped, so raw line breaks are only whitespace.
         let json = event.raw.replace(['\n', '\r'], "");
         Ok(Self { json, feed, victim_country, is_served: event.get(OBJECT).is_some() })
@@ -134,13 +144,24 @@ pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
     if feed_of(event).is_some_and(|name| name.len() > FEED_BYTES_MAX) {
         return Err(format!("`{FEED}` has more than {FEED_BYTES_MAX} bytes"));
     }
+
     for (key, value) in event.fields() {
-        // A nested victim address or label would not be recognised.
-        let checked = if is_group(key, value) { Err("written with flat keys") } else { Ok(()) };
-        let checked = checked.and_then(|()| FieldType::of(key).map_or(Ok(()), |of_key| of_key.check(value)));
-        checked.map_err(|expected| format!("`{}` must be {expected}", printable(key)))?;
+        check_field(key, value).map_err(|expected| format!("`{}` must be {expected}", printable(key)))?;
     }
     Ok(())
+}
+
+/// Checks one field of an event. The error says what the field must be.
+fn check_field(key: &str, value: &Value<'_>) -> Result<(), &'static str> {
+    // A nested victim address or label would not be recognised.
+    if is_group(key, value) {
+        return Err("written with flat keys");
+    }
+
+    match FieldType::of(key) {
+        Some(field_type) => field_type.check(value),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
@@ -149,7 +170,11 @@ pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
 
 /// The country of the source, if that is a victim.
 pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
-    let code = event.text_at("source.geolocation.cc").filter(|_| HostRole::of_event(event) == HostRole::Victim)?;
+    let code = event.text_at("source.geolocation.cc")?;
+    if HostRole::of_event(event) != HostRole::Victim {
+        return None;
+    }
+
     Country::parse(&code.to_ascii_uppercase()).ok()
 }
 

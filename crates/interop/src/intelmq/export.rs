@@ -2,7 +2,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::{PathStep, UnitKind};
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
@@ -37,43 +37,61 @@ pub fn export(
     export_identified(formats, view, hub, |_, event| emit(event))
 }
 
-/// Like [`export`], but also passes the UUID of each event's [`Indicator`], if any.
+/// Emits each event of a view as one line of JSON, like [`export`], together with the UUID of its [`Indicator`], if
+/// any.
+///
+/// Returns the number of skipped indicators.
 pub fn export_identified(
     formats: &Formats,
     view: &VerifiedView,
     hub: Option<&str>,
     mut emit: impl FnMut(Option<ObjectUuid>, String),
 ) -> Result<usize, RebuildError> {
-    let mut finish = |indicator: Option<ObjectUuid>, mut event: EventLineWriter| {
+    let mut emit_with_origin = |indicator: Option<ObjectUuid>, mut event: EventLineWriter| {
         event.put_text(OBJECT, &view.share().uuid.hyphenated());
-        hub.inspect(|hub| event.put_text(HUB, hub));
+        if let Some(hub) = hub {
+            event.put_text(HUB, hub);
+        }
         emit(indicator, event.finish());
     };
     let schema = formats.schema(&view.share().media_type);
     let container = view.units().of_kind(UnitKind::Container).next();
+
+    // A batch holds IntelMQ events already, so none is skipped.
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
         let is_notification = container.as_deref().is_some_and(is_notification);
-        let visit = |member: RebuiltMember| {
+        json::each_member(view.units(), &[EVENTS], |member: RebuiltMember| {
             let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
-            of_member(&member, is_notification).map(|event| finish(uuid, event))
-        };
-        return json::each_member(view.units(), &[EVENTS], visit).map(|()| 0);
+            emit_with_origin(uuid, of_member(&member, is_notification)?);
+            Ok(())
+        })?;
+        return Ok(0);
     }
+
     // Read only the container: a title in a separate unit can be marked more strictly than the exported event.
-    let of_container = |schema: &dyn Schema, role| Some(texts(schema, container.as_ref()?, role).next()?.into_owned());
-    let title = of_container(schema, FieldRoles::TITLE);
-    let creator = of_container(schema, FieldRoles::CREATOR_NAME);
+    let title = read_first_text(schema, container.as_deref(), FieldRoles::TITLE);
+    let creator = read_first_text(schema, container.as_deref(), FieldRoles::CREATOR_NAME);
+
     let mut skipped = 0;
     for indicator in indicators(schema, view) {
         let Some(mut event) = of_indicator(&indicator) else {
             skipped += 1;
             continue;
         };
-        title.as_ref().inspect(|title| event.put_text("event_description.text", title));
-        creator.as_ref().inspect(|creator| event.put_text(FEED, creator));
-        finish(Some(indicator.uuid), event);
+        if let Some(title) = &title {
+            event.put_text("event_description.text", title);
+        }
+        if let Some(creator) = &creator {
+            event.put_text(FEED, creator);
+        }
+        emit_with_origin(Some(indicator.uuid), event);
     }
     Ok(skipped)
+}
+
+fn read_first_text(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -> Option<String> {
+    let text = texts(schema, unit?, role).next()?;
+    Some(text.into_owned())
 }
 
 fn of_member(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
@@ -85,6 +103,7 @@ fn of_member(member: &RebuiltMember, is_notification: bool) -> Result<EventLineW
             event.put(key, value.raw);
         }
     }
+
     for (path, form, token) in &member.generalised {
         let Some(PathStep::Key(key)) = path.first() else { continue };
         let (key, token) = generalised(key, *form, token);
@@ -110,31 +129,52 @@ fn generalised(key: &str, form: CoarserForm, token: &str) -> (String, String) {
     }
 }
 
+/// Converts an indicator to an IntelMQ event. Returns `None` if it is not for detection, or IntelMQ has no field
+/// for it.
 fn of_indicator(indicator: &Indicator) -> Option<EventLineWriter> {
     let fields: Vec<_> = indicator.observables.iter().flat_map(fields_for).collect();
     if fields.is_empty() || !indicator.to_detect {
         return None;
     }
+
     let marking = &indicator.marking;
-    let mut event = EventLineWriter::default();
-    let classification = match fields.iter().all(|(key, _)| key.starts_with("malware.")) {
-        _ if marking.exercise => "test",
-        true => "malware",
-        false => "blacklist",
+    let has_only_hashes = fields.iter().all(|(key, _)| key.starts_with("malware."));
+    let classification = if marking.exercise {
+        "test"
+    } else if has_only_hashes {
+        "malware"
+    } else {
+        "blacklist"
     };
+
+    let mut event = EventLineWriter::default();
     event.put_text("__type", "Event");
     event.put_text(TYPE, classification);
-    fields.into_iter().for_each(|(key, json)| event.put(key, &json));
-    let seen = indicator.first_seen.or(Some(indicator.modified));
-    for (key, seconds) in [("time.source", seen), ("extra.valid_until", indicator.valid_until)] {
-        let time = seconds.and_then(|seconds| Timestamp::from_second(seconds.try_into().ok()?).ok());
-        time.inspect(|time| event.put_text(key, &time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()));
+    for (key, json) in fields {
+        event.put(key, &json);
     }
-    indicator.comment.as_ref().inspect(|comment| event.put_text("comment", comment));
+
+    let first_seen = indicator.first_seen.unwrap_or(indicator.modified);
+    if let Some(time) = format_utc_time(first_seen) {
+        event.put_text("time.source", &time);
+    }
+    if let Some(time) = indicator.valid_until.and_then(format_utc_time) {
+        event.put_text("extra.valid_until", &time);
+    }
+    if let Some(comment) = &indicator.comment {
+        event.put_text("comment", comment);
+    }
+
+    // IntelMQ has a field for TLP only, so PAP and other conditions become tags.
     event.put_text("tlp", write_labels(marking).labels);
     let tags = [marking.pap.label().to_owned()].into_iter().chain(condition_tags(marking));
     event.put(TAGS, &serde_json::Value::from_iter(tags).to_string());
     Some(event)
+}
+
+fn format_utc_time(seconds: u64) -> Option<String> {
+    let time = Timestamp::from_second(seconds.try_into().ok()?).ok()?;
+    Some(time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string())
 }
 
 /// The IntelMQ fields for an observable, as keys and JSON values.
@@ -151,7 +191,9 @@ fn fields_for(observable: &Observable) -> Vec<(&'static str, String)> {
         Observable::Digest(_) if written.len() == 64 => "malware.hash.sha256",
         Observable::Service(host, port) => {
             let mut fields = fields_for(&host.clone().into());
-            fields.extend((!fields.is_empty()).then(|| ("source.port", port.to_string())));
+            if !fields.is_empty() {
+                fields.push(("source.port", port.to_string()));
+            }
             return fields;
         }
         _ => return Vec::new(),

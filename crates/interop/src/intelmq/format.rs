@@ -1,11 +1,12 @@
 //! IntelMQ as a [`Format`].
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::PathStep;
-use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 
@@ -66,13 +67,11 @@ impl Format for IntelMqFormat {
     }
 
     fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
-        // Parsing the start of a large array would mean parsing all of it.
-        let is_object = text.trim_ascii_start().starts_with(b"{");
-        let first = json::parse_sequence(&text).ok().filter(|_| is_object).and_then(|mut values| values.next()?.ok());
-        if !first.is_some_and(|first| is_batch(&first)) {
+        if !starts_with_batch(&text) {
             let document = batches_of_file(&text, hub.secret)?.into();
             return Ok(NormalisedDocument { document, lacks_timestamp: true });
         }
+
         let mut lacks_timestamp = false;
         each_batch(&text, |_, batch, events| {
             lacks_timestamp |= batch.timestamp.is_none();
@@ -107,28 +106,24 @@ impl Format for IntelMqFormat {
         Ok(amended.into())
     }
 
+    /// Applies a publisher's correction to the events of a batch, and increments the batch's version.
     fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         let document = json::parse_large(native)?;
         let (batch, events) = Batch::read(&document).map_err(|_| CorrectionError::Unsupported)?;
         let timestamp = batch.timestamp.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?;
+
         let (corrected, at_the_source) = match correction {
             Correction::Label(tlp) => {
-                let unreadable = |event: &Value<'_>| stated_by(event, &mut Vec::new()).tlp.is_none();
-                let label = quoted(tlp.label().trim_start_matches("TLP:"));
-                let corrected = rewrite(events, |event| Ok(unreadable(event).then(|| ("tlp", label.clone()))))?;
-                (corrected.ok_or(CorrectionError::Labelled)?, format!("set `tlp` to {}", four_colours(*tlp)))
+                let corrected = label_unlabelled_events(events, *tlp)?;
+                (corrected, format!("set `tlp` to {}", four_colours(*tlp)))
             }
             Correction::Role { elements, role } => {
                 let tag = IdentifierRole::tag(*role).ok_or(CorrectionError::NoRole)?;
-                let mut marker = EventLabeller::new(&batch).map_err(|_| CorrectionError::Unsupported)?;
-                let corrected = rewrite(events, |event| {
-                    let (uuid, _) = marker.next(event).map_err(|_| CorrectionError::Unsupported)?;
-                    Ok(elements.contains(&uuid).then(|| (TAGS, with_tag(event, tag))))
-                })?;
-                let advice = format!("set `classification.type`, or add `{tag}` to `{TAGS}`");
-                (corrected.ok_or(CorrectionError::NoElement)?, advice)
+                let corrected = tag_events(&batch, events, elements, tag)?;
+                (corrected, format!("set `classification.type`, or add `{tag}` to `{TAGS}`"))
             }
         };
+
         let native = Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into();
         Ok(CorrectedDocument { native, at_the_source })
     }
@@ -137,6 +132,43 @@ impl Format for IntelMqFormat {
         let by_digest = |batch: Value<'n>| (NATIVE.digest(&[batch.raw.as_bytes()]), batch.raw.as_bytes());
         Ok(json::parse_sequence(native)?.map(|batch| batch.map(by_digest)).collect::<Result<_, _>>()?)
     }
+}
+
+/// Whether a file begins with a batch, as opposed to bare events.
+fn starts_with_batch(text: &[u8]) -> bool {
+    // Parsing the start of a large array would mean parsing all of it.
+    if !text.trim_ascii_start().starts_with(b"{") {
+        return false;
+    }
+
+    let Ok(mut values) = json::parse_sequence(text) else { return false };
+    matches!(values.next(), Some(Ok(first)) if is_batch(&first))
+}
+
+/// Sets `tlp` in each event that has no readable label. Returns all events, separated by commas.
+fn label_unlabelled_events(events: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
+    let label = quoted(tlp.label().trim_start_matches("TLP:"));
+    let corrected = rewrite(events, |event| {
+        let has_label = stated_by(event, &mut Vec::new()).tlp.is_some();
+        Ok(if has_label { None } else { Some(("tlp", label.clone())) })
+    })?;
+    corrected.ok_or(CorrectionError::Labelled)
+}
+
+/// Adds `tag` to the events with these UUIDs. Returns all events, separated by commas.
+fn tag_events(
+    batch: &Batch,
+    events: &Value<'_>,
+    uuids: &BTreeSet<ObjectUuid>,
+    tag: &str,
+) -> Result<String, CorrectionError> {
+    // Events do not store their UUIDs, so derive them again as parsing did.
+    let mut labeller = EventLabeller::new(batch).map_err(|_| CorrectionError::Unsupported)?;
+    let corrected = rewrite(events, |event| {
+        let (uuid, _) = labeller.next(event).map_err(|_| CorrectionError::Unsupported)?;
+        Ok(if uuids.contains(&uuid) { Some((TAGS, with_tag(event, tag))) } else { None })
+    })?;
+    corrected.ok_or(CorrectionError::NoElement)
 }
 
 /// Calls `visit` with each batch's JSON value, metadata and events.
@@ -161,10 +193,14 @@ fn invalid(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
 fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
     let mut widest = None;
     for event in events.members() {
-        let stated = stated_by(&event, &mut Vec::new());
-        match stated.tlp.or(batch.default_tlp).filter(|_| stated.held.is_none()) {
-            None if stated.held.is_none() => return StatedLabel::Absent,
-            tlp => widest = widest.into_iter().chain(tlp).min(),
+        let handling = stated_by(&event, &mut Vec::new());
+        if handling.held.is_some() {
+            continue;
+        }
+
+        let Some(tlp) = handling.tlp.or(batch.default_tlp) else { return StatedLabel::Absent };
+        if widest.is_none_or(|widest| tlp < widest) {
+            widest = Some(tlp);
         }
     }
     widest.map_or(StatedLabel::Unreadable, StatedLabel::Tag)
@@ -178,14 +214,15 @@ fn rewrite(
     let mut written = Vec::new();
     let mut is_changed = false;
     for event in events.members() {
-        let Some((changed, json)) = change(&event)? else {
+        let Some((changed_key, json)) = change(&event)? else {
             written.push(Cow::Borrowed(event.raw));
             continue;
         };
+
         let mut writer = ObjectWriter::default();
-        let kept = event.fields().filter(|(key, _)| *key != changed);
-        kept.for_each(|(key, value)| writer.put(key, value.raw));
-        writer.put(changed, &json);
+        let other_fields = event.fields().filter(|(key, _)| *key != changed_key);
+        other_fields.for_each(|(key, value)| writer.put(key, value.raw));
+        writer.put(changed_key, &json);
         written.push(writer.finish().into());
         is_changed = true;
     }

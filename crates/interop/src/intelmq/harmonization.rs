@@ -80,6 +80,7 @@ impl FieldType {
         if self == Self::Any || is_empty(value) {
             return Ok(());
         }
+
         let text = value.text_or_number();
         let is = |accepts: fn(&str) -> bool| text.as_deref().is_some_and(accepts);
         let (is_valid, expected) = match self {
@@ -106,7 +107,8 @@ pub(crate) fn is_dotted_field(name: &str) -> bool {
 /// Parses an integer. Accepts `1.0`, which pandas writes for columns with missing values.
 pub(super) fn integer(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    whole.parse().ok().filter(|_| fraction.bytes().all(|digit| digit == b'0'))
+    let is_whole = fraction.bytes().all(|digit| digit == b'0');
+    if is_whole { whole.parse().ok() } else { None }
 }
 
 /// IntelMQ also accepts single-label names such as `localhost`.

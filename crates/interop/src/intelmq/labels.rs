@@ -89,27 +89,50 @@ fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking,
 
 /// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
 pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
-    let mut reading = LabelCollector::new("event", warnings);
-    match event.get("tlp").filter(|tlp| tlp.raw != "null").map(Value::text) {
-        None => {}
-        Some(Some(colour)) => reading.label(Label::of_colour(&colour), &colour),
-        Some(None) => reading.malformed("tlp"),
-    }
-    match event.get(TAGS).filter(|tags| !is_empty(tags)) {
-        None => {}
-        Some(tags) if tags.raw.starts_with('[') => tags.members().for_each(|tag| read_tag(&mut reading, &tag)),
-        Some(_) => reading.malformed(TAGS),
-    }
-    let is_free =
-        |key: &str| key != TAGS && (key.starts_with("extra.") || matches!(key, "comment" | "event_description.text"));
-    for (key, field) in event.fields().filter(|(key, _)| is_free(key)) {
-        let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
-        // Only clear labels for this event are read here. `signs::restrict` handles unclear and batch-wide ones later.
-        for signs in texts.map(|text| signs::in_field(key, &text)).filter(|signs| !signs.is_about_document) {
-            signs.restrictions().into_iter().for_each(|label| reading.label(label, key));
+    let mut collector = LabelCollector::new("event", warnings);
+    if let Some(tlp) = event.get("tlp")
+        && tlp.raw != "null"
+    {
+        match tlp.text() {
+            Some(colour) => collector.label(Label::of_colour(&colour), &colour),
+            None => collector.malformed("tlp"),
         }
     }
-    reading.finish()
+
+    if let Some(tags) = event.get(TAGS)
+        && !is_empty(tags)
+    {
+        if tags.raw.starts_with('[') {
+            for tag in tags.members() {
+                read_tag(&mut collector, &tag);
+            }
+        } else {
+            collector.malformed(TAGS);
+        }
+    }
+
+    for (key, field) in event.fields() {
+        let is_free_text = key.starts_with("extra.") || matches!(key, "comment" | "event_description.text");
+        if is_free_text && key != TAGS {
+            read_free_text(&mut collector, key, field);
+        }
+    }
+    collector.finish()
+}
+
+/// Reads the restrictions in a field that holds a text or a list of texts.
+fn read_free_text(collector: &mut LabelCollector<'_>, key: &str, field: &Value<'_>) {
+    let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
+    for text in texts {
+        // Only clear labels for this event are read here. `signs::restrict` handles unclear and batch-wide ones later.
+        let signs = signs::in_field(key, &text);
+        if signs.is_about_document {
+            continue;
+        }
+        for label in signs.restrictions() {
+            collector.label(label, key);
+        }
+    }
 }
 
 fn read_tag(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {

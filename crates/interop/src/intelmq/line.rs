@@ -86,43 +86,79 @@ pub(super) fn extra_key(key: &str) -> String {
 
 /// The JSON value to write for a field outside `extra`; `None` if IntelMQ would reject the field.
 fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
-    let field_type = FieldType::of(key).filter(|_| !key.starts_with("extra."))?;
+    if key.starts_with("extra.") {
+        return None;
+    }
+    let field_type = FieldType::of(key)?;
     let value = json::parse(json.as_bytes()).ok()?;
-    let unchanged = |is_valid: bool| is_valid.then_some(Cow::Borrowed(json));
-    match key {
-        "__type" => return unchanged(json == "\"Event\""),
-        _ if field_type == FieldType::Any => return unchanged(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX),
-        _ if is_empty(&value) => return unchanged(true),
-        _ => field_type.check(&value).ok()?,
+
+    if key == "__type" {
+        return keep_if(json == "\"Event\"", json);
     }
+    if field_type == FieldType::Any {
+        return keep_if(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX, json);
+    }
+    if is_empty(&value) {
+        return Some(Cow::Borrowed(json));
+    }
+
+    field_type.check(&value).ok()?;
     let text = value.text_or_number().unwrap_or_default();
+    harmonise_scalar(field_type, key, &text, json)
+}
+
+/// Returns a value as JSON that IntelMQ accepts for the field `key`, or `None` if there is no such spelling.
+///
+/// `json` is the value as it was written, and `text` the same without quotes and escapes.
+fn harmonise_scalar<'j>(field_type: FieldType, key: &str, text: &str, json: &'j str) -> Option<Cow<'j, str>> {
     let name = key.rsplit('.').next().unwrap_or_default();
-    let respelled = |new: String| if new == text { Cow::Borrowed(json) } else { Cow::Owned(quoted(&new)) };
+    let is_string = json.starts_with('"');
+    let to_json =
+        |respelled: String| if respelled == text { Cow::Borrowed(json) } else { Cow::Owned(quoted(&respelled)) };
+
     match field_type {
-        FieldType::Address => unchanged(text.parse::<IpAddr>().is_ok_and(|address| address != Ipv4Addr::UNSPECIFIED)),
-        // Unlike the `ipnet` crate, Python refuses leading zeros.
-        FieldType::Network => unchanged(text.split('/').next().is_some_and(|it| it.parse::<IpAddr>().is_ok())),
-        FieldType::Domain => host_name(&text).map(respelled),
-        FieldType::Url => unchanged(is_url(&text)),
-        FieldType::Country => unchanged(json.starts_with('"') && text.bytes().all(|byte| byte.is_ascii_alphanumeric())),
-        FieldType::Time => time(&text).map(respelled),
-        FieldType::Integer => {
-            let range = match name {
-                "asn" => 1..=i64::from(u32::MAX),
-                "port" => 0..=99_999,
-                _ => i64::MIN..=i64::MAX,
-            };
-            let number = integer(&text).filter(|number| range.contains(number))?;
-            Some(if text.contains('.') { Cow::Owned(number.to_string()) } else { Cow::Borrowed(json) })
+        // These are either valid as they are, or rejected.
+        FieldType::Address => {
+            let address: IpAddr = text.parse().ok()?;
+            keep_if(address != Ipv4Addr::UNSPECIFIED, json)
         }
+        FieldType::Network => {
+            // Unlike the `ipnet` crate, Python refuses leading zeros.
+            let address = text.split('/').next()?;
+            keep_if(address.parse::<IpAddr>().is_ok(), json)
+        }
+        FieldType::Url => keep_if(is_url(text), json),
+        FieldType::Country => keep_if(is_string && text.bytes().all(|byte| byte.is_ascii_alphanumeric()), json),
         FieldType::Number if name == "accuracy" => {
-            unchanged(text.parse::<f64>().is_ok_and(|percent| (0.0..=100.0).contains(&percent)))
+            let percent: f64 = text.parse().ok()?;
+            keep_if((0.0..=100.0).contains(&percent), json)
         }
-        FieldType::Text if !is_valid_text(key, name, &text) => None,
+
+        // These may need another spelling.
+        FieldType::Domain => host_name(text).map(to_json),
+        FieldType::Time => time(text).map(to_json),
+        FieldType::Integer => harmonise_integer(name, text, json),
+        FieldType::Text if !is_valid_text(key, name, text) => None,
         // IntelMQ cannot convert the number 0 to a string, nor any number to a lower-case string.
-        FieldType::Text if !json.starts_with('"') => Some(Cow::Owned(quoted(&text))),
-        _ => unchanged(true),
+        FieldType::Text if !is_string => Some(Cow::Owned(quoted(text))),
+
+        _ => Some(Cow::Borrowed(json)),
     }
+}
+
+/// Checks the range of an integer, and drops a fraction such as `.0`. `name` is the last part of the key.
+fn harmonise_integer<'j>(name: &str, text: &str, json: &'j str) -> Option<Cow<'j, str>> {
+    let range = match name {
+        "asn" => 1..=i64::from(u32::MAX),
+        "port" => 0..=99_999,
+        _ => i64::MIN..=i64::MAX,
+    };
+    let number = integer(text).filter(|number| range.contains(number))?;
+    Some(if text.contains('.') { Cow::Owned(number.to_string()) } else { Cow::Borrowed(json) })
+}
+
+fn keep_if(is_valid: bool, json: &str) -> Option<Cow<'_, str>> {
+    if is_valid { Some(Cow::Borrowed(json)) } else { None }
 }
 
 /// The lengths and patterns of IntelMQ's `harmonization.conf`. `name` is the last part of the key.
@@ -157,6 +193,7 @@ fn is_url(text: &str) -> bool {
     let Some((scheme, rest)) = text.split_once("://") else { return false };
     let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
         && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let is_host = match authority.strip_prefix('[').and_then(|inner| inner.split_once(']')) {
         Some((address, port)) => {
@@ -176,6 +213,7 @@ fn is_url(text: &str) -> bool {
 fn time(text: &str) -> Option<String> {
     let moment = Timestamp::from_second(seconds(text)?.try_into().ok()?).ok()?;
     let utc = moment.strftime("%Y-%m-%dT%H:%M:%S").to_string();
+
     let fraction = text.strip_prefix(&utc).and_then(|rest| rest.strip_suffix("+00:00").or(rest.strip_suffix('Z')));
     let is_digits = |digits: &str| digits.len() <= 9 && digits.parse::<u32>().is_ok() && !digits.starts_with('+');
     let is_utc = fraction.is_some_and(|it| it.is_empty() || it.strip_prefix('.').is_some_and(is_digits));

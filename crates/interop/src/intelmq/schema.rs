@@ -50,8 +50,11 @@ impl Schema for IntelMqSchema {
     }
 
     fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
-        let is_free = |key: &str| FieldType::of(key).is_none_or(|of_key| of_key == FieldType::Any);
-        event_key(field).filter(|key| is_free(key)).and_then(|_| field.path.get(2..)).unwrap_or_default()
+        let Some(key) = event_key(field) else { return &[] };
+        match FieldType::of(key) {
+            None | Some(FieldType::Any) => field.path.get(2..).unwrap_or_default(),
+            Some(_) => &[],
+        }
     }
 
     fn field_name(&self, role: FieldRoles) -> Option<&'static str> {
@@ -107,24 +110,32 @@ fn of_batch_field(key: &str) -> FieldRoles {
     }
 }
 
+/// The roles of an event's field, by its key (`group.name` or a bare name). The first matching arm wins.
 fn of_event_field(key: &str) -> FieldRoles {
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
     // Fields with arbitrary content are removed whenever policy strips free text, sources or times.
     let anything = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME;
     let time = FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
+
     match key.split_once('.').unwrap_or(("", key)) {
         _ if key == TAGS => structure | FieldRoles::LABEL,
         ("extra", _) | ("", "output") => anything | FieldRoles::PROSE,
         _ if FieldType::of(key).is_none() => FieldRoles::NONE,
         ("", "raw") => anything | FieldRoles::ATTACHMENT,
+
+        // What kind of event it is.
         ("", "__type" | "tlp") | ("classification", "type" | "taxonomy") | ("protocol", _) => structure,
         ("malware", "name") => FieldRoles::STRUCTURE,
         ("", "comment") | ("event_description", "text") => {
             FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::COMMENT
         }
+
+        // When it was seen, and by whom.
         ("time", "source") => time | FieldRoles::FIRST_SEEN,
         ("time", _) => time | FieldRoles::LAST_SEEN,
         ("feed" | "misp", _) | ("", "rtir_id") => FieldRoles::ATTRIBUTION | FieldRoles::VOCABULARY | FieldRoles::PUBLIC,
+
+        // The hosts, accounts and files involved.
         (
             "source" | "destination",
             "ip" | "fqdn" | "url" | "account" | "reverse_dns" | "local_ip" | "local_hostname",

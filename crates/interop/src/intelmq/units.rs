@@ -41,29 +41,34 @@ pub(super) struct EventLabeller<'b> {
 impl<'b> EventLabeller<'b> {
     pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
         // Policy never releases victim data, so a notification is marked TLP:AMBER and PAP:RED for one country instead.
-        let to = |country| HandlingRules {
-            pap: Pap::Red,
-            releasable_to: Some([country].into()),
-            ..HandlingRules::new(Tlp::Amber)
-        };
-        let notification = batch.notify.map(|country| Marking::stated(to(country))).transpose()?;
+        let mut notification = None;
+        if let Some(country) = batch.notify {
+            let rules = HandlingRules {
+                pap: Pap::Red,
+                releasable_to: Some([country].into()),
+                ..HandlingRules::new(Tlp::Amber)
+            };
+            notification = Some(Marking::stated(rules)?);
+        }
         Ok(Self { batch, classes: BTreeMap::new(), notification, warnings: Vec::new() })
     }
 
+    /// Derives the UUID and the marking of the batch's next event.
     pub(super) fn next(&mut self, event: &Value<'_>) -> Result<(ObjectUuid, Marking), ParseError> {
-        let mut stated = stated_by(event, &mut self.warnings);
+        let mut handling = stated_by(event, &mut self.warnings);
         self.warnings.dedup();
         self.warnings.truncate(WARNINGS_MAX);
-        stated.tlp = stated.tlp.or(self.batch.default_tlp);
+        handling.tlp = handling.tlp.or(self.batch.default_tlp);
+
         let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
         let classified = if is_notified { IdentifierRole::Attacker } else { HostRole::of_event(event).role() };
-        let role = match stated.role {
+        let role = match handling.role {
             Some(tagged) if classified == IdentifierRole::Unknown => tagged,
             tagged => classified.max(tagged.unwrap_or(classified)),
         };
-        stated.role = (role != IdentifierRole::Attacker).then_some(role);
-        let marking = stated.marking()?;
-        let marking = self.notification.as_ref().map_or_else(|| marking.clone(), |all| marking.merge(all));
+        handling.role = (role != IdentifierRole::Attacker).then_some(role);
+        let marking = self.restrict_if_notification(handling.marking()?);
+
         let namespace = |marking: &Marking| Uuid::new_v5(&Uuid::from_bytes(self.batch.uuid.0), &codec::encode(marking));
         let (namespace, count) = self.classes.entry(marking.clone()).or_insert_with_key(|it| (namespace(it), 0));
         *count += 1;
@@ -76,48 +81,87 @@ impl<'b> EventLabeller<'b> {
         let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
         let pap = self.classes.keys().map(|marking| marking.pap).min().unwrap_or(Pap::Amber);
         let marking = Marking::stated(HandlingRules { pap, tlp_is_default: !is_stated, ..HandlingRules::new(tlp) })?;
-        Ok(self.notification.as_ref().map_or_else(|| marking.clone(), |all| marking.merge(all)))
+        Ok(self.restrict_if_notification(marking))
+    }
+
+    fn restrict_if_notification(&self, marking: Marking) -> Marking {
+        match &self.notification {
+            Some(notification) => marking.merge(notification),
+            None => marking,
+        }
     }
 }
 
+/// Converts a batch of IntelMQ events into an object, with marked units for the batch and for each event.
 pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let (batch, events) = Batch::read(document)?;
-    let mut marker = EventLabeller::new(&batch)?;
+
+    let mut labeller = EventLabeller::new(&batch)?;
     let mut units = Units::default();
-    let victim = Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
+    let victim_marking =
+        Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
     for event in events.members() {
         check(&event).map_err(|_| not_intelmq("an event is invalid"))?;
         // A batch must have one feed, because per-source defaults and limits apply to whole objects.
         if feed_of(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
             return Err(not_intelmq("an event's feed differs from the batch's `feed`"));
         }
-        let (uuid, marking) = marker.next(&event)?;
-        units.extend(units_of_event(&event, uuid, &marking, &victim)?);
+
+        let (uuid, marking) = labeller.next(&event)?;
+        units.extend(units_of_event(&event, uuid, &marking, &victim_marking)?);
     }
-    let marking = marker.container()?;
-    let mut container = new_unit(UnitKind::Container, "batch", &marking);
-    container.uuid = Some(batch.uuid);
-    for (key, value) in document.fields().filter(|(key, _)| ![EVENTS, SKIPPED].contains(key)) {
-        let mut path = vec![PathStep::Key(key.into())];
-        match key {
-            "tags" => units.extend(tag_units(&mut path, value, &marking)?),
-            _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
-        }
+
+    // The container is built last, because its marking depends on those of all events.
+    let marking = labeller.container()?;
+    let container = build_container(document, batch.uuid, &marking, &mut units)?;
+
+    let mut warnings = labeller.warnings;
+    if let Some(skipped) = document.get(SKIPPED) {
+        warnings.extend(skipped.members().map(|entry| skipped_event_warning(&entry)));
     }
-    let mut warnings = marker.warnings;
-    warnings.extend(document.get(SKIPPED).into_iter().flat_map(Value::members).map(|skipped| Warning::InvalidEvent {
-        line: skipped.get("line").and_then(|line| line.raw.parse().ok()).unwrap_or_default(),
-        cause: printable(&skipped.text_at("cause").unwrap_or_default()),
-    }));
-    warnings.extend(batch.timestamp.is_none().then_some(Warning::NoVersion));
+    if batch.timestamp.is_none() {
+        warnings.push(Warning::NoVersion);
+    }
+
+    let (kind, source) = match batch.notify {
+        // A notification names no source, so that the feed's default TLP cannot relax its marking.
+        Some(_) => (ObjectKind::VictimNotification, None),
+        None => (ObjectKind::Intelligence, batch.feed.clone()),
+    };
     let version = ObjectVersion(batch.timestamp.unwrap_or_default());
     let object = CtiObject {
-        kind: if batch.notify.is_some() { ObjectKind::VictimNotification } else { ObjectKind::Intelligence },
-        // A notification names no source, so that the feed's default TLP cannot relax its marking.
-        source: batch.feed.clone().filter(|_| batch.notify.is_none()),
+        kind,
+        source,
         ..new_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
     };
     Ok(ParsedObject { object, warnings })
+}
+
+/// Builds the unit with the batch's own fields. The batch's tags are appended to `units`.
+fn build_container(
+    document: &Value<'_>,
+    uuid: ObjectUuid,
+    marking: &Marking,
+    units: &mut Units,
+) -> Result<Unit, ParseError> {
+    let mut container = new_unit(UnitKind::Container, "batch", marking);
+    container.uuid = Some(uuid);
+
+    for (key, value) in document.fields().filter(|(key, _)| ![EVENTS, SKIPPED].contains(key)) {
+        let mut path = vec![PathStep::Key(key.into())];
+        match key {
+            "tags" => units.extend(tag_units(&mut path, value, marking)?),
+            _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
+        }
+    }
+    Ok(container)
+}
+
+fn skipped_event_warning(entry: &Value<'_>) -> Warning {
+    Warning::InvalidEvent {
+        line: entry.get("line").and_then(|line| line.raw.parse().ok()).unwrap_or_default(),
+        cause: printable(&entry.text_at("cause").unwrap_or_default()),
+    }
 }
 
 /// Splits an event into units. The main unit comes first, so that detector findings in it also restrict the others.
@@ -125,42 +169,52 @@ fn units_of_event(
     event: &Value<'_>,
     uuid: ObjectUuid,
     marking: &Marking,
-    victim: &Marking,
+    victim_marking: &Marking,
 ) -> Result<Vec<Unit>, ParseError> {
     let source = HostRole::of_event(event);
-    let subject = subject_type(event, source);
-    let mut own = new_unit(UnitKind::Attribute, subject, marking);
-    own.uuid = Some(uuid);
-    let mut national = new_unit(UnitKind::Other, NATIONAL, marking);
-    let mut others = Vec::new();
-    let stays_whole = marking.identifier_role == Some(IdentifierRole::Victim);
+    let main_type = subject_type(event, source);
+
+    // Each field goes to the main unit, to the unit that stays in the country, or to a unit of its own.
+    let mut main_unit = new_unit(UnitKind::Attribute, main_type, marking);
+    main_unit.uuid = Some(uuid);
+    let mut national_unit = new_unit(UnitKind::Other, NATIONAL, marking);
+    let mut units = Vec::new();
+
+    let is_victim_data = marking.identifier_role == Some(IdentifierRole::Victim);
     let mut path = vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)];
     let mut key_bytes = 0;
     for (key, value) in event.fields() {
         path.push(PathStep::Key(key.into()));
-        // Make the value an indicator of its own, so that a victim event naming the same server does not hold it back.
-        let further =
-            type_of(key, source).filter(|it| *it != subject && source != HostRole::Victim && !is_empty(value));
-        if let Some(type_name) = further {
-            let mut further = new_unit(UnitKind::Attribute, type_name, marking);
-            add_leaves(&mut further, &mut path, value, &mut key_bytes)?;
-            others.push(further);
+        if let Some(type_name) = type_of(key, source)
+            && type_name != main_type
+            && source != HostRole::Victim
+            && !is_empty(value)
+        {
+            // A separate indicator, so that a victim event naming the same server does not hold this value back.
+            let mut indicator = new_unit(UnitKind::Attribute, type_name, marking);
+            add_leaves(&mut indicator, &mut path, value, &mut key_bytes)?;
+            units.push(indicator);
         } else if key == TAGS && value.members().next().is_some() {
-            others.extend(tag_units(&mut path, value, marking)?);
-        } else if !stays_whole && is_national(key, source) {
+            units.extend(tag_units(&mut path, value, marking)?);
+        } else if !is_victim_data && is_national(key, source) {
             if key == "destination.ip" && !is_empty(value) {
-                (national.kind, national.type_name) = (UnitKind::Attribute, TARGET.to_owned());
+                national_unit.kind = UnitKind::Attribute;
+                national_unit.type_name = TARGET.to_owned();
             }
-            add_leaves(&mut national, &mut path, value, &mut key_bytes)?;
+            add_leaves(&mut national_unit, &mut path, value, &mut key_bytes)?;
         } else {
-            add_leaves(&mut own, &mut path, value, &mut key_bytes)?;
+            add_leaves(&mut main_unit, &mut path, value, &mut key_bytes)?;
         }
         path.pop();
     }
-    if !national.attributes.is_empty() {
-        others.push(Unit { marking: marking.merge(victim), ..national });
+
+    if !national_unit.attributes.is_empty() {
+        units.push(Unit { marking: marking.merge(victim_marking), ..national_unit });
     }
-    Ok([own].into_iter().filter(|own| !own.attributes.is_empty()).chain(others).collect())
+    if !main_unit.attributes.is_empty() {
+        units.insert(0, main_unit);
+    }
+    Ok(units)
 }
 
 /// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
@@ -214,29 +268,37 @@ fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec
     Ok(units)
 }
 
+/// Adds each scalar, empty object and empty array in `value` to `unit`, as an attribute with its full path.
+///
+/// `key_bytes` sums the sizes of these paths. Fails if that sum or the unit grows beyond its limit.
 fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &mut usize) -> Result<(), ParseError> {
-    let before = unit.attributes.len();
-    let mut below = |step, member: &Value<'_>| {
-        path.push(step);
-        add_leaves(unit, path, member, key_bytes)?;
-        path.pop();
-        Ok::<_, ParseError>(())
-    };
+    let count_before = unit.attributes.len();
     let leaf = match &value.kind {
         Kind::Scalar => value.raw,
         Kind::Object(members) => {
-            members.iter().try_for_each(|(key, member)| below(PathStep::Key(key.as_ref().into()), member))?;
+            for (key, member) in members {
+                path.push(PathStep::Key(key.as_ref().into()));
+                add_leaves(unit, path, member, key_bytes)?;
+                path.pop();
+            }
             "{}"
         }
         Kind::Array(_) | Kind::Long(_) => {
-            (0..).zip(value.members()).try_for_each(|(ordinal, member)| below(PathStep::Ordinal(ordinal), &member))?;
+            for (ordinal, member) in (0..).zip(value.members()) {
+                path.push(PathStep::Ordinal(ordinal));
+                add_leaves(unit, path, &member, key_bytes)?;
+                path.pop();
+            }
             "[]"
         }
     };
-    if unit.attributes.len() == before {
+
+    // If nothing was added below this value, it is a leaf itself.
+    if unit.attributes.len() == count_before {
         *key_bytes += path_bytes(path) as usize;
         unit.attributes.push(Attribute { path: path.clone(), value: leaf.to_owned() });
     }
+
     if unit.attributes.len() > UNIT_ATTRIBUTES_MAX || *key_bytes > KEY_BYTES_MAX {
         return Err(ParseError::Overfull);
     }

@@ -24,17 +24,24 @@ pub(crate) fn is_of_event(unit: &Unit) -> bool {
 pub(crate) fn endpoint(unit: &Unit) -> Vec<Observable> {
     let has_source = unit.attributes.iter().any(|field| identifying(field, "source.").is_some());
     let side = if has_source { "source." } else { "destination." };
-    let read = |field: &Attribute| {
-        let name = identifying(field, side)?;
-        let written = text(field).filter(|_| field.coarser_of().is_none())?;
-        match name {
-            "asn" => u32::try_from(integer(&written)?).ok().map(Observable::AutonomousSystem),
-            // A user name can look like a domain.
-            "account" => written.contains('@').then(|| Observable::read(&written)),
-            _ => Some(Observable::read(&written)),
-        }
-    };
-    unit.attributes.iter().filter_map(read).flat_map(|value| value.parts().into_iter().chain([value])).collect()
+    let identifiers = unit.attributes.iter().filter_map(|field| read_identifier(field, side));
+    identifiers.flat_map(|value| value.parts().into_iter().chain([value])).collect()
+}
+
+/// The value of a field that identifies the endpoint on this `side`, unless it is generalised.
+fn read_identifier(field: &Attribute, side: &str) -> Option<Observable> {
+    let name = identifying(field, side)?;
+    let value = text(field)?;
+    if field.coarser_of().is_some() {
+        return None;
+    }
+
+    match name {
+        "asn" => u32::try_from(integer(&value)?).ok().map(Observable::AutonomousSystem),
+        // A user name can look like a domain.
+        "account" if !value.contains('@') => None,
+        _ => Some(Observable::read(&value)),
+    }
 }
 
 fn identifying<'f>(field: &'f Attribute, side: &str) -> Option<&'f str> {
