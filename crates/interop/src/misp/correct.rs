@@ -43,6 +43,7 @@ impl TokenEdits<'_> {
         each_element(event, &mut |element| unclear.extend(tag_names(element).filter(|name| is_unclear(name))));
         let names: BTreeSet<String> =
             unclear.iter().filter_map(|name| name.text()).map(|name| printable(&name)).collect();
+
         match names.first() {
             None if tag_names(event).any(|name| stated(name).tlp.is_some()) => Err(CorrectionError::Labelled),
             None => {
@@ -57,6 +58,7 @@ impl TokenEdits<'_> {
         }
     }
 
+    /// Tags the elements with these UUIDs with `role`. Returns advice on how to make the same change at the source.
     fn roles(
         &mut self,
         event: &Value<'_>,
@@ -64,42 +66,17 @@ impl TokenEdits<'_> {
         role: IdentifierRole,
     ) -> Result<String, CorrectionError> {
         let tag = role.tag().ok_or(CorrectionError::NoRole)?;
-        // Match only list members, because a reference holds a copy of its target with the same UUID.
-        let mut found = vec![(MispModel::Event, event)];
-        each_element(event, &mut |element| {
-            for (key, field) in element.fields() {
-                if let (Kind::Array(members), Some(model)) = (&field.kind, MispModel::of_list(key)) {
-                    found.extend(members.iter().map(|member| (model, member)));
-                }
-            }
-        });
-        found.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| elements.contains(&uuid)));
-        // A proposal shares its attribute's UUID. Reject other duplicates, which would be tagged without review.
-        let mut distinct = BTreeSet::new();
-        let is_distinct = found
-            .iter()
-            .all(|(model, element)| distinct.insert((*model == MispModel::Proposal, uuid_at(element, "uuid"))));
-        if !is_distinct || distinct.iter().map(|(_, uuid)| uuid).collect::<BTreeSet<_>>().len() != elements.len() {
-            return Err(CorrectionError::NoElement);
-        }
-        let attributes = found.iter().filter(|(model, _)| *model == MispModel::Attribute).count();
-        let found: Vec<_> = found.into_iter().map(|(_, element)| element).collect();
-        for element in &found {
+        let targets = find_elements(event, elements)?;
+
+        for (_, element) in &targets {
             self.add_tag(element, tag)?;
             // MISP accepts a tag change only if the attribute is newer. The caller updates the event's own timestamp.
             if !std::ptr::eq(*element, event) && element.get("timestamp").is_some() {
                 self.next_version(element)?;
             }
         }
-        let on_event = found.iter().any(|element| std::ptr::eq(*element, event));
-        let others = found.len().saturating_sub(attributes + usize::from(on_event));
-        let whereto = [
-            (on_event, "the event".to_owned()),
-            (attributes > 0, format!("{attributes} attributes")),
-            (others > 0, format!("{others} other elements")),
-        ];
-        let whereto: Vec<String> = whereto.into_iter().filter(|(any, _)| *any).map(|(_, words)| words).collect();
-        Ok(format!("add the tag `{tag}` to {}", whereto.join(" and ")))
+
+        Ok(format!("add the tag `{tag}` to {}", describe_elements(event, &targets)))
     }
 
     fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectionError> {
@@ -147,6 +124,57 @@ impl TokenEdits<'_> {
         out.extend_from_slice(self.native.get(at..).unwrap_or_default());
         out
     }
+}
+
+/// Finds the elements of `event` with these UUIDs, which may include the event. Fails if a UUID is missing or ambiguous.
+fn find_elements<'d, 'a>(
+    event: &'d Value<'a>,
+    uuids: &BTreeSet<ObjectUuid>,
+) -> Result<Vec<(MispModel, &'d Value<'a>)>, CorrectionError> {
+    // Match only list members, because a reference holds a copy of its target with the same UUID.
+    let mut elements = vec![(MispModel::Event, event)];
+    each_element(event, &mut |element| {
+        for (key, field) in element.fields() {
+            if let (Kind::Array(members), Some(model)) = (&field.kind, MispModel::of_list(key)) {
+                elements.extend(members.iter().map(|member| (model, member)));
+            }
+        }
+    });
+    elements.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| uuids.contains(&uuid)));
+
+    // A proposal shares its attribute's UUID. Reject other duplicates, which would be tagged without review.
+    let mut seen = BTreeSet::new();
+    for (model, element) in &elements {
+        let is_proposal = *model == MispModel::Proposal;
+        if !seen.insert((is_proposal, uuid_at(element, "uuid"))) {
+            return Err(CorrectionError::NoElement);
+        }
+    }
+
+    let found_uuids: BTreeSet<_> = seen.iter().map(|(_, uuid)| uuid).collect();
+    if found_uuids.len() != uuids.len() {
+        return Err(CorrectionError::NoElement);
+    }
+    Ok(elements)
+}
+
+/// Counts elements in words, such as "the event and 2 attributes".
+fn describe_elements(event: &Value<'_>, elements: &[(MispModel, &Value<'_>)]) -> String {
+    let has_event = elements.iter().any(|(_, element)| std::ptr::eq(*element, event));
+    let attributes = elements.iter().filter(|(model, _)| *model == MispModel::Attribute).count();
+    let others = elements.len().saturating_sub(attributes + usize::from(has_event));
+
+    let mut phrases = Vec::new();
+    if has_event {
+        phrases.push("the event".to_owned());
+    }
+    if attributes > 0 {
+        phrases.push(format!("{attributes} attributes"));
+    }
+    if others > 0 {
+        phrases.push(format!("{others} other elements"));
+    }
+    phrases.join(" and ")
 }
 
 /// The tokens that name an element's own tags.

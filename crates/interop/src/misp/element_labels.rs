@@ -44,28 +44,38 @@ pub(super) fn labels_of(
     member: &Value<'_>,
     model: MispModel,
     place: &str,
-    around: &ListContext<'_>,
+    parent: &ListContext<'_>,
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
     let mut labels = match (model, &member.kind) {
-        (MispModel::Tag, _) => around.labels.clone(),
-        (_, Kind::Object(_)) => labels::of(member, place, around.labels, warnings)?,
+        (MispModel::Tag, _) => parent.labels.clone(),
+        (_, Kind::Object(_)) => labels::of(member, place, parent.labels, warnings)?,
         _ => {
+            // A member that is not a JSON object has no readable labels, so it is held for review.
             warnings.push(Warning::NoElement { place: place.to_owned() });
-            around.labels.and(&StatedHandling::held())
+            parent.labels.and(&StatedHandling::held())
         }
     };
-    labels.role = labels.role.max(match model {
-        MispModel::Object => around.attacked.role_of_object(member),
-        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, around)),
+
+    // Whether the member identifies an attacker or a victim. The more protected role wins.
+    let own_role = match model {
+        MispModel::Object => parent.attacked.role_of_object(member),
+        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
         _ => None,
-    });
+    };
+    labels.role = labels.role.max(own_role);
+
+    // MISP shows a galaxy only to those who see one of its clusters.
     if model == MispModel::Galaxy {
-        labels = shared_by_clusters(&ListContext { element: member, labels: &labels, event: None, ..*around })?
-            .unwrap_or(labels);
+        let galaxy = ListContext { element: member, labels: &labels, event: None, ..*parent };
+        if let Some(cluster_labels) = shared_by_clusters(&galaxy)? {
+            labels = cluster_labels;
+        }
     }
-    let stays = is_never_synchronised(member, model) || around.foreign(member, model).is_some();
-    Ok(if stays { labels.own_organisation_only() } else { labels })
+
+    // Do not share what MISP itself would keep, or what the event's marking does not cover.
+    let is_local = is_never_synchronised(member, model) || parent.foreign(member, model).is_some();
+    Ok(if is_local { labels.own_organisation_only() } else { labels })
 }
 
 /// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.
@@ -86,11 +96,13 @@ fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> Identifier
     let text = |field: &str| attribute.text_at(field).unwrap_or_default();
     let category = text("category");
     let type_name = text("type");
+
     let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
         IdentifierRole::Attacker
     } else {
         role_of(&category, &type_name)
     };
+
     let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
     let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
     let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&without_case_and_spaces(&tag))).max();

@@ -40,9 +40,23 @@ impl EventIdentity {
         }
     }
 
-    /// Checks a member of one of the event's own lists.
+    /// Says why the event's marking does not apply to a member of one of its own lists, or returns `None` if it
+    /// does.
     pub(super) fn check(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
-        let is_of_other_event = match model {
+        if self.is_of_other_event(element, model) {
+            return Some(ForeignReason::OtherEvent);
+        }
+
+        let is_detached = match model {
+            MispModel::Attribute => number_at(element, "object_id").is_some(),
+            MispModel::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
+            _ => false,
+        };
+        is_detached.then_some(ForeignReason::Detached)
+    }
+
+    fn is_of_other_event(&self, element: &Value<'_>, model: MispModel) -> bool {
+        match model {
             // Galaxies and tags do not name their source event. Labels are kept, because they apply to the whole view.
             MispModel::Galaxy => self.is_extended_view,
             MispModel::Tag => {
@@ -55,13 +69,7 @@ impl EventIdentity {
                 self.has_other_id(element) || named.is_some_and(|uuid| Some(uuid) != self.uuid)
             }
             _ => false,
-        };
-        let is_detached = match model {
-            MispModel::Attribute => number_at(element, "object_id").is_some(),
-            MispModel::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
-            _ => false,
-        };
-        is_of_other_event.then_some(ForeignReason::OtherEvent).or(is_detached.then_some(ForeignReason::Detached))
+        }
     }
 
     fn has_other_id(&self, element: &Value<'_>) -> bool {

@@ -32,6 +32,7 @@ impl<'u> GeneralisedValues<'u> {
                 Some(_) => {}
             }
         }
+
         let of_value = |path: &&'u [PathStep]| match path.split_last() {
             Some((PathStep::Key(field), element)) if field == "value" => Some(element),
             _ => None,
@@ -46,18 +47,29 @@ impl<'u> GeneralisedValues<'u> {
         for attribute in &unit.attributes {
             match attribute.coarser_of() {
                 // The UUID and version were already taken from the share.
-                None if unit.kind == UnitKind::Container && document.contains(&attribute.path) => continue,
-                None => match self.adjusted_token(&attribute.path, &attribute.value) {
-                    Some(token) => document.insert(&attribute.path, token)?,
-                    None => continue,
-                },
-                Some((path, form)) if self.by_path.get(path) == Some(&form) => {
-                    document.insert(path, &attribute.value)?
+                None if unit.kind == UnitKind::Container && document.contains(&attribute.path) => {}
+                // An ordinary field.
+                None => {
+                    if let Some(token) = self.adjusted_token(&attribute.path, &attribute.value) {
+                        document.insert(&attribute.path, token)?;
+                    }
                 }
-                Some(_) => continue,
+                // A generalised form of the value at `path`. Only the chosen form takes its place.
+                Some((path, form)) => {
+                    if self.by_path.get(path) == Some(&form) {
+                        document.insert(path, &attribute.value)?;
+                    }
+                }
             }
         }
-        self.by_path.iter().try_for_each(|(path, form)| mark(document, path, *form))?;
+
+        // Tell readers which fields are generalised, and how.
+        for (path, form) in &self.by_path {
+            mark(document, path, *form)?;
+        }
+
+        // A generalised value needs the type `anonymised`, which IDS exports ignore, even if its own type is
+        // absent.
         for element in &self.elements {
             let type_path = [*element, &[PathStep::Key("type".into())]].concat();
             if !document.contains(&type_path) {

@@ -19,6 +19,8 @@ pub fn resolve_groups(document: &mut [u8], groups: &[GroupId]) {
     if ids.is_empty() {
         return;
     }
+
+    // Replace in place each string that follows a key ending in `uuid`. Both UUIDs have the same length.
     for start in 0..document.len() {
         let (before, rest) = document.split_at_mut(start);
         let key = before.strip_suffix(b"\"").and_then(|before| before.trim_ascii_end().strip_suffix(b":"));

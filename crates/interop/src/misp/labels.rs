@@ -17,27 +17,35 @@ pub(super) fn of(
     outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
-    let mut reading = LabelCollector::new(place, warnings);
+    let mut collector = LabelCollector::new(place, warnings);
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of) {
         match tag.as_deref().and_then(tag_name) {
             Some(name) if name.len() > LABEL_BYTES_MAX => return Err(ParseError::LabelTooLong(name.len())),
-            Some(name) => reading.tag(&name),
-            None => reading.malformed("Tag"),
+            Some(name) => collector.tag(&name),
+            None => collector.malformed("Tag"),
         }
     }
-    read_stray_labels(element, &|key| !TAG_KEYS.contains(&key), &mut reading);
-    let stated = reading.finish();
-    let limits = distribution(element, place, warnings);
-    let all = stated.and(outer).and(&limits);
-    if let Some(floor) = limits.floor.filter(|floor| Some(*floor) > outer.floor) {
+
+    // Scripts also write labels under other keys, such as `tags`.
+    read_stray_labels(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
+    let from_tags = collector.finish();
+
+    let from_distribution = distribution(element, place, warnings);
+    let combined = from_tags.and(outer).and(&from_distribution);
+
+    // A distribution implies a least TLP level, its floor. Warn where it restricts more than the tags would
+    // suggest.
+    if let Some(floor) = from_distribution.floor
+        && Some(floor) > outer.floor
+    {
         let place = place.to_owned();
-        match all.tlp {
+        match combined.tlp {
             Some(label) if label < floor => warnings.push(Warning::NarrowedByDistribution { place, label, floor }),
             None if floor == Tlp::AmberStrict => warnings.push(Warning::DistributionAlone { place }),
             _ => {}
         }
     }
-    Ok(all)
+    Ok(combined)
 }
 
 /// Reads restrictions from labels next to the `Event` wrapper.
@@ -70,14 +78,15 @@ pub(super) fn inside(
 ) -> Result<Option<StatedHandling>, ParseError> {
     let has_own = TAG_KEYS.iter().any(|key| field.get(key).is_some_and(|tags| !is_nothing(tags)));
     let mut all = if has_own { Some(of(field, place, outer, warnings)?) } else { None };
-    let mut add = |member: &Value<'_>| {
-        if let Some(labels) = inside(member, place, outer, warnings)? {
-            all = Some(all.take().map_or_else(|| labels.clone(), |all| all.and(&labels)));
-        }
-        Ok::<(), ParseError>(())
-    };
-    field.fields().try_for_each(|(_, member)| add(member))?;
-    field.members().try_for_each(|member| add(&member))?;
+
+    let children = field.fields().map(|(_, child)| Cow::Borrowed(child)).chain(field.members());
+    for child in children {
+        let Some(labels) = inside(&child, place, outer, warnings)? else { continue };
+        all = Some(match all {
+            Some(earlier) => earlier.and(&labels),
+            None => labels,
+        });
+    }
     Ok(all)
 }
 
@@ -106,15 +115,20 @@ const LABEL_BYTES_MAX: usize = 4096;
 fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let group = sharing_group(element);
     let level = element.get("distribution");
+
+    // A level that cannot be understood counts as the narrowest one.
     let distribution = match level.and_then(Value::text_or_number).as_deref() {
         Some("0") => Distribution::Organisation,
         Some("1") => Distribution::Community,
         Some("2") => Distribution::ConnectedCommunities,
         Some("3") => Distribution::All,
-        Some("4") => group.map(Distribution::SharingGroup).unwrap_or_else(|| {
-            warnings.push(Warning::SharingGroupWithoutUuid { place: place.to_owned() });
-            Distribution::Organisation
-        }),
+        Some("4") => match group {
+            Some(group) => Distribution::SharingGroup(group),
+            None => {
+                warnings.push(Warning::SharingGroupWithoutUuid { place: place.to_owned() });
+                Distribution::Organisation
+            }
+        },
         Some("5" | "") => Distribution::Inherit,
         None if level.is_none_or(|level| level.raw == "null") => Distribution::Inherit,
         _ => {
@@ -122,6 +136,8 @@ fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -
             Distribution::Organisation
         }
     };
+
+    // A sharing group restricts the element even if the level does not refer to it.
     match (group, distribution) {
         (None, _) | (_, Distribution::SharingGroup(_)) => distribution.stated(),
         (Some(group), _) => {
@@ -183,6 +199,7 @@ pub fn write_labels(marking: &Marking, receiver: MispReceiver) -> WrittenLabels<
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut tags = vec![tlp.label().to_lowercase()];
     tags.extend(tags_beside_tlp(marking));
+
     let group = marking.groups.as_ref().filter(|groups| groups.len() == 1).and_then(|groups| groups.first());
     let distribution = match (tlp, group, receiver) {
         // TLP does not cover personal data, and MISP forwards whatever the distribution allows.
@@ -204,8 +221,12 @@ pub const SAYABLE: [MarkingPart; 4] =
 /// Tags for the parts of a marking other than TLP. Other formats use the same tags.
 pub(crate) fn tags_beside_tlp(marking: &Marking) -> Vec<String> {
     let mut tags = vec![marking.pap.label().to_owned()];
-    tags.extend(marking.strip_attribution.then(|| "tlp:ex:chr".to_owned()));
-    tags.extend(marking.exercise.then(|| "exercise:cresset".to_owned()));
+    if marking.strip_attribution {
+        tags.push("tlp:ex:chr".to_owned());
+    }
+    if marking.exercise {
+        tags.push("exercise:cresset".to_owned());
+    }
     tags
 }
 

@@ -213,14 +213,17 @@ fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
     let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
     let identity = foreign::EventIdentity::of(event, server::number_of(&uuid).to_string());
-    let mut walk = units::EventSplitter::default();
-    let marking = walk.document(document, event, uuid, identity)?;
-    let (units, mut warnings) = walk.finish();
+
+    let mut splitter = units::EventSplitter::default();
+    let marking = splitter.document(document, event, uuid, identity)?;
+    let (units, mut warnings) = splitter.finish();
+
     let version = event.get("timestamp").and_then(Value::text_or_number).and_then(|text| text.parse().ok());
     if version.is_none() {
         warnings.push(Warning::NoVersion);
     }
     let version = ObjectVersion(version.unwrap_or(0));
+
     let mut object = new_object(MISP_MEDIA_TYPE, uuid, version, marking, units, document.raw.as_bytes());
     object.source = event.get("Orgc").and_then(|org| org.text_at("uuid")).map(Into::into);
     Ok(ParsedObject { object, warnings })
@@ -241,9 +244,11 @@ pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
 
 /// Reads an event's creator organisation ([`CtiObject::source`]) from the units of a complete copy.
 pub fn source_of(units: &Units) -> Option<String> {
-    let is_it = |attribute: &&Attribute| {
+    let is_creator_uuid = |attribute: &&Attribute| {
         let path = attribute.path.strip_prefix([PathStep::Key(WRAPPER.into())].as_slice());
         matches!(path.unwrap_or(&attribute.path), [PathStep::Key(org), PathStep::Key(uuid)] if org == "Orgc" && uuid == "uuid")
     };
-    units.iter().find_map(|unit| unit.attributes.iter().find(is_it).map(|uuid| uuid.value.trim_matches('"').to_owned()))
+    units.iter().find_map(|unit| {
+        unit.attributes.iter().find(is_creator_uuid).map(|uuid| uuid.value.trim_matches('"').to_owned())
+    })
 }

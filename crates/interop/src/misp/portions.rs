@@ -4,7 +4,7 @@
 //! element can be far apart, so all units are scanned first.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hash, RandomState};
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::units::Units;
@@ -48,6 +48,39 @@ struct ElementSize {
     bytes: usize,
 }
 
+/// The sizes of a view's elements, in the order of their first units.
+#[derive(Default)]
+struct ElementSizes {
+    sizes: Vec<ElementSize>,
+    /// Indices into `sizes`, keyed by hash. A collision only puts two elements of one list into the same portion.
+    indices: HashMap<u64, u32>,
+    hasher: RandomState,
+}
+
+impl ElementSizes {
+    /// Counts a unit towards the element at `step` in `list`, and returns that element's index.
+    fn add_unit(&mut self, list: usize, step: impl Hash, kind: UnitKind, bytes: usize) -> Result<u32, RebuildError> {
+        let key = self.hasher.hash_one(step) << LIST_BITS | list as u64;
+        let next_index = self.sizes.len() as u32;
+        let index = *self.indices.entry(key).or_insert(next_index);
+        if index == next_index {
+            self.sizes.push(ElementSize { list, members: 0, bytes: 0 });
+        }
+
+        if let Some(size) = self.sizes.get_mut(index as usize) {
+            size.bytes += bytes;
+            if size.members == 0 || matches!(kind, UnitKind::Attribute | UnitKind::Object) {
+                size.members += 1;
+                size.bytes += ELEMENT_BYTES;
+            }
+            if size.members > ELEMENT_UNITS_MAX {
+                return Err(RebuildError::Overfull);
+            }
+        }
+        Ok(index)
+    }
+}
+
 impl PortionPlan {
     /// Plans portions of the usual size.
     ///
@@ -57,46 +90,38 @@ impl PortionPlan {
         Self::with_room(view, PORTION_BYTES)
     }
 
-    pub(super) fn with_room(view: &VerifiedView, room: usize) -> Result<Self, RebuildError> {
+    /// Assigns the units of a view to portions of about `budget` bytes. The units of one element stay together.
+    pub(super) fn with_room(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
         let is_wrapped = is_wrapped(view.units());
-        let mut own = Units::default();
-        let mut own_bytes = 0;
+        let mut event_units = Units::default();
+        let mut event_bytes = 0;
         let mut has_strange_number = false;
-        let mut elements = Vec::<ElementSize>::new();
-        let mut placed = Vec::new();
-        // Keyed by hash. A collision only puts two elements of one list into the same portion.
-        let mut known = HashMap::<u64, u32>::new();
-        let digests = RandomState::new();
-        for (number, unit) in (0..).zip(view.units().iter()) {
+        let mut elements = ElementSizes::default();
+        let mut placements = Vec::new();
+
+        // Find the element that each unit belongs to, and measure the elements.
+        for (unit_index, unit) in (0..).zip(view.units().iter()) {
             has_strange_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
             let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
+
             let Some((list, step)) = place_of(&unit, is_wrapped)? else {
-                own_bytes += bytes;
-                own.push(unit.into_owned());
+                event_bytes += bytes;
+                event_units.push(unit.into_owned());
                 continue;
             };
-            let next = elements.len() as u32;
-            let element = *known.entry(digests.hash_one(step) << LIST_BITS | list as u64).or_insert(next);
-            if element == next {
-                elements.push(ElementSize { list, members: 0, bytes: 0 });
-            }
-            if let Some(element) = elements.get_mut(element as usize) {
-                let is_member = element.members == 0 || matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
-                element.members += usize::from(is_member);
-                element.bytes += bytes + if is_member { ELEMENT_BYTES } else { 0 };
-                if element.members > ELEMENT_UNITS_MAX {
-                    return Err(RebuildError::Overfull);
-                }
-            }
-            placed.push((element, number));
+            let element = elements.add_unit(list, step, unit.kind, bytes)?;
+            placements.push((element, unit_index));
         }
+
         // Grow the budget, so that the repeated event-level fields are at most half of a portion.
-        let portions = portions_of(&elements, room.max(own_bytes));
-        for (place, _) in &mut placed {
+        let portions = portions_of(&elements.sizes, budget.max(event_bytes));
+
+        // Replace each unit's element by that element's portion.
+        for (place, _) in &mut placements {
             *place = portions.get(*place as usize).copied().unwrap_or_default();
         }
-        placed.sort_unstable();
-        Ok(Self { is_wrapped, own, placed, has_strange_number })
+        placements.sort_unstable();
+        Ok(Self { is_wrapped, own: event_units, placed: placements, has_strange_number })
     }
 
     /// The number of portions, at least one.
@@ -111,25 +136,26 @@ impl PortionPlan {
 
     /// Builds the document of one portion. `view` must be the view that was planned.
     pub(super) fn document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
-        let start = self.placed.partition_point(|(of, _)| *of < portion);
+        let start = self.placed.partition_point(|(unit_portion, _)| *unit_portion < portion);
         let placed = self.placed.get(start..).unwrap_or_default().iter();
-        let numbers = placed.take_while(|(of, _)| *of == portion).map(|(_, number)| *number as usize);
+        let numbers =
+            placed.take_while(|(unit_portion, _)| *unit_portion == portion).map(|(_, number)| *number as usize);
         document_of(view, self.is_wrapped, self.own.iter().chain(view.units().at(numbers)))
     }
 }
 
 /// The portion of each element. Lists follow each other, and elements of one stay in their order.
-fn portions_of(elements: &[ElementSize], room: usize) -> Vec<u32> {
+fn portions_of(elements: &[ElementSize], budget: usize) -> Vec<u32> {
     let mut portions = vec![0; elements.len()];
     let mut portion = 0;
-    let mut held = 0;
+    let mut used_bytes = 0;
     for list in 0..CONTENT.len() {
         let of_list = elements.iter().zip(&mut portions).filter(|(element, _)| element.list == list);
         for (element, place) in of_list {
-            if held > 0 && held + element.bytes > room {
-                (portion, held) = (portion + 1, 0);
+            if used_bytes > 0 && used_bytes + element.bytes > budget {
+                (portion, used_bytes) = (portion + 1, 0);
             }
-            held += element.bytes;
+            used_bytes += element.bytes;
             *place = portion;
         }
     }

@@ -54,10 +54,10 @@ impl ReferencedLabels {
 
     /// Adds the labels of an element's targets. A copy from another event has unknown labels, so it is not shared.
     pub(super) fn with_target_labels(&self, labels: StatedHandling, element: &Value<'_>) -> StatedHandling {
-        let theirs = |name: &&str| self.labels.get(&uuid_at(element, name)?);
-        let all = NAMES.iter().filter_map(theirs).fold(labels, |all, theirs| all.and(theirs));
+        let target_labels = |name: &&str| self.labels.get(&uuid_at(element, name)?);
+        let all = NAMES.iter().filter_map(target_labels).fold(labels, |all, target_labels| all.and(target_labels));
         let holds_copy = COPIES.iter().any(|copy| element.get(copy).is_some_and(Value::is_object));
-        if holds_copy && COPIED.iter().find_map(theirs).is_none() { all.own_organisation_only() } else { all }
+        if holds_copy && COPIED.iter().find_map(target_labels).is_none() { all.own_organisation_only() } else { all }
     }
 }
 

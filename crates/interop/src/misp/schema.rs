@@ -88,9 +88,13 @@ impl MispModel {
         if self.scalars().contains(&key) || COMMON.contains(&key) {
             return Some(MispFieldKind::Scalar);
         }
+
         Some(match (self, key) {
+            // Structures that MISP's format leaves open.
             (Self::Local, _) if Self::of_list(key).is_none() => MispFieldKind::Open,
             (Self::Cluster, "meta" | "authors") | (Self::Galaxy, "kill_chain_order") => MispFieldKind::Open,
+
+            // Nested records, which are part of the element.
             (_, "Org" | "Orgc" | "Organisation") => MispFieldKind::Record(Self::Organisation),
             (Self::Event, "ThreatLevel") => MispFieldKind::Record(Self::ThreatLevel),
             (Self::Tag, "Tag") => MispFieldKind::Record(Self::Tag),
@@ -99,10 +103,14 @@ impl MispModel {
             (Self::SharingGroup, "SharingGroupOrg" | "SharingGroupServer") => MispFieldKind::Record(Self::GroupMember),
             (Self::GroupMember, "Server") => MispFieldKind::Record(Self::Server),
             (Self::AnalystData, "related_object") => MispFieldKind::Record(Self::RelatedObject),
+
+            // Copies of other elements, which references and relationships embed.
             (Self::RelatedObject, "Event") => MispFieldKind::Copy(Self::Event),
             (Self::Reference, "Attribute" | "Object") | (Self::RelatedObject, _) => {
                 MispFieldKind::Copy(Self::of_list(key)?)
             }
+
+            // What a server adds for its own users.
             (Self::ClusterRelation, "GalaxyCluster") | (Self::Proposal, "email") => MispFieldKind::Local,
             (Self::Organisation, _) if ORGANISATION_DETAILS.contains(&key) => MispFieldKind::Local,
             _ if is_server_local_field(key) || ANNOTATIONS.contains(&key) => MispFieldKind::Local,
@@ -110,6 +118,7 @@ impl MispModel {
         })
     }
 
+    /// The keys that hold a single value in this model, apart from those that all models have.
     #[rustfmt::skip] // Tables: one name a line would hide their structure.
     const fn scalars(self) -> &'static [&'static str] {
         match self {

@@ -78,7 +78,9 @@ impl EventSplitter {
         (if let Some(container) = container { done.behind(container) } else { done }, self.warnings)
     }
 
-    /// Walks a whole document, wrapped or not; returns the container's marking.
+    /// Cuts a whole document into units, and returns the event's marking.
+    ///
+    /// `event` is the value of the document's `Event` wrapper, or `document` itself if there is no wrapper.
     pub(super) fn document(
         &mut self,
         document: &Value<'_>,
@@ -87,13 +89,18 @@ impl EventSplitter {
         identity: EventIdentity,
     ) -> Result<Marking, ParseError> {
         let is_wrapped = !std::ptr::eq(document, event);
-        let beside =
+        let wrapper_labels =
             if is_wrapped { labels::beside_event(document, &mut self.warnings) } else { StatedHandling::default() };
-        let labels = labels::of(event, "event", &beside, &mut self.warnings)?;
-        (self.attacked, self.identity) = (AttackTargets::in_event(event), identity);
-        let around =
+        let labels = labels::of(event, "event", &wrapper_labels, &mut self.warnings)?;
+
+        // An element's marking can depend on other elements, so find attack targets and referenced elements first.
+        self.attacked = AttackTargets::in_event(event);
+        self.identity = identity;
+        let context =
             ListContext { element: event, labels: &labels, attacked: &self.attacked, event: Some(&self.identity) };
-        self.referenced = ReferencedLabels::in_event(&around)?;
+        self.referenced = ReferencedLabels::in_event(&context)?;
+
+        // The container unit takes the event's own fields.
         let marking = labels.marking()?;
         let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
         let model = MispModel::Event;
@@ -102,6 +109,8 @@ impl EventSplitter {
             self.fields(&element)?;
             return Ok(marking);
         }
+
+        // Anything next to the wrapper is not part of MISP's format.
         for (key, value) in document.fields() {
             self.path.push(PathStep::Key(key.into()));
             if std::ptr::eq(value, event) {
@@ -128,40 +137,56 @@ impl EventSplitter {
         Ok(())
     }
 
-    fn field(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
-        let field = outer.model.field(key);
-        let list = MispModel::of_list(key);
+    /// Assigns one field of `parent` to a unit, by comparing its JSON type with what MISP's format has under this
+    /// `key`.
+    ///
+    /// Whatever the format does not describe is held for review, or stays within the owning organisation.
+    fn field(&mut self, value: &Value<'_>, key: &str, parent: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let expected = parent.model.field(key);
+        let list_model = MispModel::of_list(key);
         let is_group = key == "SharingGroup";
+
         // MISP fills `authors` with the login of the user, which is as private as the creator's address.
-        if key == CREATOR_EMAIL || outer.model == MispModel::AnalystData && key == "authors" && member.raw.contains('@')
-        {
-            return self.local(member, key, outer);
+        let is_author_login = parent.model == MispModel::AnalystData && key == "authors" && value.raw.contains('@');
+        if key == CREATOR_EMAIL || is_author_login {
+            return self.local(value, key, parent);
         }
-        if is_nothing(member) && (field.is_some() || list.is_some() || is_group) {
-            return self.keep(member, outer.unit);
+
+        // An empty value under a known key reveals nothing.
+        if is_nothing(value) && (expected.is_some() || list_model.is_some() || is_group) {
+            return self.keep(value, parent.unit);
         }
-        match (&member.kind, field, list) {
+
+        match (&value.kind, expected, list_model) {
+            // The value has the form that the format expects.
             (Kind::Scalar, Some(MispFieldKind::Scalar | MispFieldKind::Record(_)), None) => {
-                self.keep(member, outer.unit)
+                self.keep(value, parent.unit)
             }
-            (_, Some(MispFieldKind::Open), _) => self.open_field(member, key, outer),
-            (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !outer.is_part || model == MispModel::Tag => {
-                self.list(member, key, model, outer)
+            (_, Some(MispFieldKind::Open), _) => self.open_field(value, key, parent),
+            (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !parent.is_part || model == MispModel::Tag => {
+                self.list(value, key, model, parent)
             }
-            (Kind::Object(_), Some(part @ (MispFieldKind::Record(model) | MispFieldKind::Copy(model))), _) => {
-                self.part(member, key, model, part == MispFieldKind::Copy(model), outer)
+            (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => self.part(value, key, model, None, parent),
+            (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
+                // Discard warnings, because the original element has already reported them.
+                let copy_labels = labels::of(value, "copy", parent.labels, &mut Vec::new())?;
+                self.part(value, key, model, Some(copy_labels), parent)
             }
             (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
-                self.parts(member, key, model, outer)
+                self.parts(value, key, model, parent)
             }
-            (Kind::Object(_), ..) if is_group => self.group(member, outer),
-            (_, Some(MispFieldKind::Local), _) => self.local(member, key, outer),
+            (Kind::Object(_), ..) if is_group => self.group(value, parent),
+
+            // The value is only for the users of its server.
+            (_, Some(MispFieldKind::Local), _) => self.local(value, key, parent),
             // The lists in a copy have the markings of another event.
-            (_, _, Some(_)) if outer.is_part => self.local(member, key, outer),
-            (_, _, Some(model)) if model != MispModel::Tag && has_lists(outer.model) => {
-                self.misshapen(member, key, outer)
+            (_, _, Some(_)) if parent.is_part => self.local(value, key, parent),
+
+            // The value does not fit the format.
+            (_, _, Some(model)) if model != MispModel::Tag && has_lists(parent.model) => {
+                self.misshapen(value, key, parent)
             }
-            _ => self.unknown(member, key, outer.model.name(), outer),
+            _ => self.unknown(value, key, parent.model.name(), parent),
         }
     }
 
@@ -182,24 +207,27 @@ impl EventSplitter {
         self.keep(member, unit)
     }
 
-    /// Handles an embedded record, which gets its own unit only if it is more restricted.
+    /// Adds an embedded record, which gets its own unit only if it is more restricted.
+    ///
+    /// `copy_labels` are the record's own labels, if it is a copy of another element.
     fn part(
         &mut self,
         member: &Value<'_>,
         key: &str,
         model: MispModel,
-        is_copy: bool,
+        copy_labels: Option<StatedHandling>,
         outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
         let part = CurrentElement { value: member, model, is_part: true, ..*outer };
-        // Discard warnings, because the original element has already reported them.
-        let own = is_copy.then(|| labels::of(member, "copy", outer.labels, &mut Vec::new())).transpose()?;
-        let inside = labels::inside(member, "field", own.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
-        let Some(labels) = inside.or(own) else { return self.fields(&part) };
+        let nested_labels =
+            labels::inside(member, "field", copy_labels.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
+        let Some(labels) = nested_labels.or(copy_labels) else { return self.fields(&part) };
+
         let marking = labels.marking()?;
         if marking == *outer.marking && outer.unit != CONTAINER {
             return self.fields(&part);
         }
+
         let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
         self.fields(&CurrentElement { unit, labels: &labels, marking: &marking, ..part })
     }
@@ -215,7 +243,7 @@ impl EventSplitter {
         for member in list.members() {
             self.path.push(steps.next(&member, outer.marking, None));
             match member.kind {
-                Kind::Object(_) => self.part(&member, key, model, false, outer)?,
+                Kind::Object(_) => self.part(&member, key, model, None, outer)?,
                 _ => self.unknown(&member, key, outer.model.name(), outer)?,
             }
             self.path.pop();
@@ -223,37 +251,36 @@ impl EventSplitter {
         Ok(())
     }
 
+    /// Gives each member of a list of elements, such as `Attribute`, a unit with its own marking, and descends into
+    /// it.
     fn list(
         &mut self,
         list: &Value<'_>,
         key: &str,
         model: MispModel,
-        outer: &CurrentElement<'_>,
+        parent: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
         let mut steps = MispStepAllocator::default();
         let kind = unit_kind(model);
         let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
+
         for member in list.members() {
             let member = &*member;
-            self.misfits += usize::from(kind != UnitKind::Tag && !member.is_object());
+            if kind != UnitKind::Tag && !member.is_object() {
+                self.misfits += 1;
+            }
             if self.misfits > MISFITS_MAX {
                 return Err(not_misp("its lists contain too many values that are not elements"));
             }
-            let event = (outer.unit == CONTAINER).then_some(&self.identity);
-            let around = ListContext { element: outer.value, labels: outer.labels, attacked: &self.attacked, event };
-            let labels = labels_of(member, model, &place, &around, &mut self.warnings)?;
-            if let Some(foreign) = around.foreign(member, model).filter(|foreign| self.foreign.insert(*foreign)) {
-                self.warnings.push(match foreign {
-                    ForeignReason::OtherEvent => Warning::OfOtherEvent,
-                    ForeignReason::Detached => Warning::Detached,
-                });
+
+            let labels = self.resolve_member_labels(member, model, &place, parent)?;
+            let mut marking = labels.marking()?;
+            if marking == *parent.marking {
+                // Share the parent's allocation, because later passes compare shared markings by pointer.
+                marking = parent.marking.clone();
             }
-            let labels =
-                if kind == UnitKind::Other { self.referenced.with_target_labels(labels, member) } else { labels };
-            // Reuse the parent's marking if equal, because later passes compare shared markings by pointer.
-            let marking =
-                Some(labels.marking()?).filter(|own| own != outer.marking).unwrap_or_else(|| outer.marking.clone());
-            let step = steps.next(member, &marking, Some(outer.marking));
+
+            let step = steps.next(member, &marking, Some(parent.marking));
             let uuid = labels::uuid_at(member, "uuid");
             let unit = self.open(kind, type_name(member, key, kind), uuid, &marking);
             self.path.push(step);
@@ -261,12 +288,43 @@ impl EventSplitter {
                 CurrentElement { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
             self.fields(&element)?;
             self.path.pop();
-            if outer.unit == CONTAINER {
+
+            // A top-level element is complete now, so its units can receive no more fields.
+            if parent.unit == CONTAINER {
                 self.done.extend(self.open.drain(CONTAINER + 1..));
                 self.paths_done = self.paths;
             }
         }
         Ok(())
+    }
+
+    /// Combines a list member's own labels with those of its parent and of the elements that it refers to.
+    fn resolve_member_labels(
+        &mut self,
+        member: &Value<'_>,
+        model: MispModel,
+        place: &str,
+        parent: &CurrentElement<'_>,
+    ) -> Result<StatedHandling, ParseError> {
+        let event = if parent.unit == CONTAINER { Some(&self.identity) } else { None };
+        let context = ListContext { element: parent.value, labels: parent.labels, attacked: &self.attacked, event };
+        let labels = labels_of(member, model, place, &context, &mut self.warnings)?;
+
+        // Warn about members that belong elsewhere, once for each reason.
+        if let Some(reason) = context.foreign(member, model)
+            && self.foreign.insert(reason)
+        {
+            self.warnings.push(match reason {
+                ForeignReason::OtherEvent => Warning::OfOtherEvent,
+                ForeignReason::Detached => Warning::Detached,
+            });
+        }
+
+        // References, notes and proposals can repeat the value of their target, so its labels apply too.
+        if unit_kind(model) == UnitKind::Other {
+            return Ok(self.referenced.with_target_labels(labels, member));
+        }
+        Ok(labels)
     }
 
     /// Limits a sharing group's description to its members. If the group has no UUID, the description is not shared.
@@ -301,6 +359,7 @@ impl EventSplitter {
                 Warning::MoreUnknownFields
             });
         }
+
         let inside = labels::inside(member, "field", outer.labels, &mut self.warnings)?;
         self.local(member, key, &CurrentElement { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
     }
@@ -310,10 +369,13 @@ impl EventSplitter {
         self.open.len() - 1
     }
 
+    /// Adds a JSON value to the open unit with index `unit`, as one attribute for each leaf.
     fn keep(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
                 let mut steps = MispStepAllocator::default();
+
+                // All members go into the same unit, so one marking serves to number them all.
                 let marking = Marking::unlabelled();
                 for member in value.members() {
                     self.path.push(steps.next(&member, &marking, None));
@@ -328,6 +390,8 @@ impl EventSplitter {
                     self.path.pop();
                 }
             }
+
+            // Empty arrays and objects are leaves too, so that rebuilding restores them.
             Kind::Array(_) | Kind::Long(_) => self.put(unit, "[]")?,
             Kind::Object(_) => self.put(unit, "{}")?,
             Kind::Scalar => self.put(unit, value.raw)?,

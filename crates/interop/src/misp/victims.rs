@@ -36,7 +36,8 @@ impl AttackTargets {
 
     /// Whether an object names another element as a target.
     pub(super) fn are_named_by(object: &Value<'_>) -> bool {
-        members(object, "ObjectReference").any(|it| ATTACKS.contains(&text(&it, "relationship_type").as_str()))
+        members(object, "ObjectReference")
+            .any(|reference| ATTACKS.contains(&text(&reference, "relationship_type").as_str()))
     }
 
     fn holds(&self, element: &Value<'_>) -> bool {
@@ -48,6 +49,7 @@ impl AttackTargets {
         let name = text(object, "name");
         let is_victim =
             OF_VICTIMS.contains(&name.as_str()) || OF_SOMEBODY.contains(&name.as_str()) && self.holds(object);
+
         let stated = members(object, "Attribute")
             .filter(|attribute| matches!(text(attribute, "object_relation").as_str(), "role" | "perspective"));
         let stated = stated.filter_map(|attribute| match text(&attribute, "value").to_ascii_lowercase().as_str() {
@@ -59,24 +61,26 @@ impl AttackTargets {
     }
 
     /// The identifier role implied by an attribute's relation to its object and by references to it.
-    pub(super) fn role_of_attribute(&self, around: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
+    pub(super) fn role_of_attribute(&self, parent: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
         // Skip long names, which match no template and would be decoded again for each attribute.
-        let object = around.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
+        let object = parent.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
         let object = object.unwrap_or_default().into_owned();
         let relation = text(attribute, "object_relation");
-        let small = relation.to_ascii_lowercase();
+        let folded_relation = relation.to_ascii_lowercase();
         let type_name = text(attribute, "type");
+
         let names_host = matches!(type_name.as_str(), "domain" | "domain|ip" | "hostname|port");
-        if small.starts_with("victim")
-            || small.starts_with("targeted")
+        if folded_relation.starts_with("victim")
+            || folded_relation.starts_with("targeted")
             || VICTIMS_IN_OBJECTS.contains(&(object.as_str(), relation.as_str()))
             || (names_host || could_be_personal(&type_name)) && self.holds(attribute)
         {
             return IdentifierRole::Victim;
         }
+
         // These templates store names, passwords and addresses as plain `text` attributes.
-        let is_open = !relation.is_empty() && OF_PERSONS.contains(&object.as_str());
-        if is_open { IdentifierRole::Unknown } else { IdentifierRole::Attacker }
+        let is_about_person = !relation.is_empty() && OF_PERSONS.contains(&object.as_str());
+        if is_about_person { IdentifierRole::Unknown } else { IdentifierRole::Attacker }
     }
 }
 

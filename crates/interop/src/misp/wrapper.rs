@@ -40,31 +40,35 @@ pub(super) fn not_misp(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: "MISP", reason }
 }
 
+/// Rebuilds a MISP event from `units` of a view, inside an `Event` wrapper if `is_wrapped` is set.
 pub(super) fn document_of<'u>(
     view: &VerifiedView,
     is_wrapped: bool,
     units: impl Iterator<Item = UnitRef<'u>>,
 ) -> Result<DocumentBuilder, RebuildError> {
-    let path = |field: &str| {
-        let wrapper = is_wrapped.then(|| PathStep::Key(WRAPPER.into()));
-        wrapper.into_iter().chain([PathStep::Key(field.into())]).collect::<Vec<_>>()
+    let path_of = |field: &str| {
+        let key = PathStep::Key(field.into());
+        if is_wrapped { vec![PathStep::Key(WRAPPER.into()), key] } else { vec![key] }
     };
+
     let mut document = DocumentBuilder::default();
     let share = view.share();
     if !view.is_full() {
         // A redacted copy always gets the UUID and version, which the share discloses anyway and readers need to store it.
-        document.insert(&path("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
-        document.insert(&path("timestamp"), &format!("\"{}\"", share.version))?;
+        document.insert(&path_of("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
+        document.insert(&path_of("timestamp"), &format!("\"{}\"", share.version))?;
     }
-    let mut shows_event = false;
+
+    let mut has_container = false;
     for unit in units {
-        shows_event |= unit.kind == UnitKind::Container;
+        has_container |= unit.kind == UnitKind::Container;
         GeneralisedValues::of(&unit).insert(&unit, &mut document)?;
     }
-    let title = path("info");
-    if !view.is_full() && shows_event && !document.contains(&title) {
+
+    let title_path = path_of("info");
+    if !view.is_full() && has_container && !document.contains(&title_path) {
         // MISP rejects an event without a title.
-        document.insert(&title, &format!("\"{TITLE_WITHHELD}\""))?;
+        document.insert(&title_path, &format!("\"{TITLE_WITHHELD}\""))?;
     }
     Ok(document)
 }

@@ -16,12 +16,14 @@ const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
 impl EventSummary {
     fn of(event: &Value<'_>) -> Self {
-        let stated = labels::of(event, "event", &StatedHandling::default(), &mut Vec::new());
-        let label = match stated.ok().filter(|stated| stated.held.is_none()).map(|stated| stated.tlp) {
-            None => StatedLabel::Unreadable,
-            Some(Some(tlp)) => StatedLabel::Tag(tlp),
-            Some(None) => colour_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
+        let label = match labels::of(event, "event", &StatedHandling::default(), &mut Vec::new()) {
+            Ok(handling) if handling.held.is_none() => match handling.tlp {
+                Some(tlp) => StatedLabel::Tag(tlp),
+                None => colour_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
+            },
+            _ => StatedLabel::Unreadable,
         };
+
         let timestamp = event.get("timestamp").and_then(seconds);
         let digest = timestamp.is_none().then(|| content_digest(event));
         Self { uuid: event.get("uuid").and_then(uuid), timestamp, digest, label, distribution: level(event) }
@@ -58,29 +60,57 @@ pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>,
     Ok(document)
 }
 
+/// Records in `splice` the text edits that give an event the amendment's timestamp, TLP tag and distribution.
 fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollector<'_>) {
     let Kind::Object(fields) = &event.kind else { return };
+
+    // Ignore a label or distribution that the event's own labels rule out.
     let summary = EventSummary::of(event);
     let label = amendment.label.filter(|label| summary.takes_label(*label));
     let tag = label.map(|label| format!("{{\"name\":\"{}\"}}", label.label().to_lowercase()));
     let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
-    let repeated = distribution.and(summary.distribution).filter(|level| *level > 0);
-    if let Some(timestamp) = amendment.timestamp.filter(|_| event.get("timestamp").is_none()) {
+    let replaced_level = match summary.distribution {
+        Some(level) if level > 0 && distribution.is_some() => Some(level),
+        _ => None,
+    };
+
+    // Edits must come in document order, so missing fields are added first, at the start of the event.
+    if let Some(timestamp) = amendment.timestamp
+        && event.get("timestamp").is_none()
+    {
         splice.prepend(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
     }
-    if let Some(tag) = tag.as_ref().filter(|_| event.get("Tag").is_none()) {
+    if let Some(tag) = &tag
+        && event.get("Tag").is_none()
+    {
         splice.prepend(event.raw, &format!("\"Tag\":[{tag}],"));
     }
+
     for (key, value) in fields {
-        match (key.as_ref(), amendment.timestamp, &tag, distribution) {
-            ("timestamp", Some(timestamp), ..) => splice.replace(value.raw, &format!("\"{timestamp}\"")),
-            ("Tag", _, Some(tag), _) if value.members().next().is_some() => {
-                splice.prepend(value.raw, &format!("{tag},"))
-            }
-            ("Tag", _, Some(tag), _) => splice.replace(value.raw, &format!("[{tag}]")),
-            ("distribution", .., Some(level)) => splice.replace(value.raw, &format!("\"{level}\"")),
-            (key, ..) => repeated.into_iter().for_each(|level| inherit(key, value, level, splice)),
+        if key == "timestamp"
+            && let Some(timestamp) = amendment.timestamp
+        {
+            splice.replace(value.raw, &format!("\"{timestamp}\""));
+        } else if key == "Tag"
+            && let Some(tag) = &tag
+        {
+            prepend_tag(value, tag, splice);
+        } else if key == "distribution"
+            && let Some(level) = distribution
+        {
+            splice.replace(value.raw, &format!("\"{level}\""));
+        } else if let Some(level) = replaced_level {
+            // Members that only repeat the event's old level follow it to the new one.
+            inherit(key, value, level, splice);
         }
+    }
+}
+
+fn prepend_tag(tags: &Value<'_>, tag: &str, splice: &mut EditCollector<'_>) {
+    if tags.members().next().is_some() {
+        splice.prepend(tags.raw, &format!("{tag},"));
+    } else {
+        splice.replace(tags.raw, &format!("[{tag}]"));
     }
 }
 

@@ -15,6 +15,7 @@ pub(super) fn each_event<'a>(text: &'a [u8], visit: Visit<'_, 'a>) -> Result<(),
         Some(b'<') => return Err(IntakeError::new(not_misp("it is XML").to_string(), EXPORT_HINT)),
         Some(_) => {}
     }
+
     let invalid = |error| IntakeError::of_json(text, error);
     let mut is_empty = true;
     for value in json::parse_sequence(text).map_err(invalid)? {
@@ -41,10 +42,14 @@ fn walk<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>) -> Result<(), 
 fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     let refuse = |cause: &str, hint, value: &Value<'a>| Err((IntakeError::new(cause, hint), value.raw));
     let event = document.get(WRAPPER).unwrap_or(document);
+
+    // An index entry has the event's UUID and version, so publishing it would replace the real event.
     if is_index_line(event) {
         let hint = "fetch the event itself, with /events/view/UUID or /events/restSearch without `metadata`";
         return refuse("it is an event index entry, without the event's content", hint, document);
     }
+
+    // If it is no event at all, say what it is instead.
     if let Err(error) = single(document) {
         return match &document.kind {
             Kind::Scalar => refuse(&not_misp("it is a single value").to_string(), EXPORT_HINT, document),
@@ -54,23 +59,28 @@ fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
             _ => refuse(&error.to_string(), EXPORT_HINT, document),
         };
     }
-    match event.get("uuid") {
-        stated if is_blank(stated) && is_blank(event.get("info")) => {
-            return refuse("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
-        }
-        Some(stated) if !is_blank(Some(stated)) && uuid(stated).is_none() => {
-            return refuse("the event has an invalid `uuid`", "correct it, or remove it and the hub makes one", stated);
-        }
-        _ => {}
+
+    // The hub fills in a missing UUID or timestamp, but does not replace an invalid one.
+    if is_blank(event.get("uuid")) && is_blank(event.get("info")) {
+        return refuse("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
     }
-    if let Some(stated) = event.get("timestamp").filter(|it| !is_blank(Some(*it)) && seconds(it).is_none()) {
+    if let Some(field) = event.get("uuid")
+        && !is_blank(Some(field))
+        && uuid(field).is_none()
+    {
+        return refuse("the event has an invalid `uuid`", "correct it, or remove it and the hub makes one", field);
+    }
+    if let Some(field) = event.get("timestamp")
+        && !is_blank(Some(field))
+        && seconds(field).is_none()
+    {
         let hint = "write seconds since 1970, or remove it and the hub sets it";
-        return refuse("the event has an invalid `timestamp`", hint, stated);
+        return refuse("the event has an invalid `timestamp`", hint, field);
     }
     Ok(())
 }
 
-/// Detects an event index entry. It has the event's UUID and version, so publishing it would replace the real event.
+/// Whether this is an entry of MISP's event index, which has an event's metadata without its content.
 fn is_index_line(event: &Value<'_>) -> bool {
     if ["Attribute", "Object", "EventReport"].iter().any(|list| event.get(list).is_some()) {
         return false;

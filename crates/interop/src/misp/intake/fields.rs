@@ -53,51 +53,95 @@ impl<'n, 'a> Normaliser<'n, 'a> {
     }
 
     pub(super) fn event(&mut self, event: &Value<'_>) {
-        let identities = self.identities.as_ref().filter(|_| is_blank(event.get("uuid")));
-        let made = identities.map(|identities| identities.of_event(event));
-        self.element(event, made, None);
+        let new_uuid = match &self.identities {
+            Some(deriver) if is_blank(event.get("uuid")) => Some(deriver.of_event(event)),
+            _ => None,
+        };
+        self.element(event, new_uuid, None);
     }
 
     fn member(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) {
         let needs_uuid = IDENTIFIED.contains(&list) && is_blank(element.get("uuid"));
-        let identities = self.identities.as_mut().filter(|_| needs_uuid);
-        let made = identities.map(|identities| identities.of_element(parent, list, element));
+        let new_uuid = match &mut self.identities {
+            Some(deriver) if needs_uuid => Some(deriver.of_element(parent, list, element)),
+            _ => None,
+        };
+
         let needs_category = self.scope == NormaliseScope::Whole
             && matches!(list, "Attribute" | "ShadowAttribute")
             && is_blank(element.get("category"));
-        let type_name = element.get("type").filter(|_| needs_category).and_then(Value::text);
-        self.element(element, made, type_name.map(|name| default_category(&name).unwrap_or("Other")));
+        let mut new_category = None;
+        if needs_category && let Some(type_name) = element.get("type").and_then(Value::text) {
+            new_category = Some(default_category(&type_name).unwrap_or("Other"));
+        }
+
+        self.element(element, new_uuid, new_category);
     }
 
-    /// `made` and `category` are the UUID and category to fill in, if the element lacks them.
-    fn element(&mut self, element: &Value<'_>, made: Option<ObjectUuid>, category: Option<&str>) {
+    /// Normalises all fields of an element. `new_uuid` and `new_category` are given if the element lacks its own.
+    fn element(&mut self, element: &Value<'_>, new_uuid: Option<ObjectUuid>, new_category: Option<&str>) {
         if element.fields().next().is_none() {
             return;
         }
-        let completed = [("uuid", made.map(|uuid| uuid.hyphenated())), ("category", category.map(str::to_owned))];
-        for (key, text) in &completed {
-            if let Some(text) = text.as_ref().filter(|_| element.get(key).is_none()) {
+
+        // An absent field is added at the start. A blank one is replaced below, because edits must come in document
+        // order.
+        let new_fields =
+            [("uuid", new_uuid.map(|uuid| uuid.hyphenated())), ("category", new_category.map(str::to_owned))];
+        for (key, text) in &new_fields {
+            if let Some(text) = text
+                && element.get(key).is_none()
+            {
                 self.splice.prepend(element.raw, &format!("\"{key}\":\"{text}\","));
             }
         }
-        let uuid = made.or_else(|| element.get("uuid").and_then(scalars::uuid)).unwrap_or(ObjectUuid([0; 16]));
+
+        // The element's children derive their UUIDs from this one.
+        let uuid = new_uuid.or_else(|| element.get("uuid").and_then(scalars::uuid)).unwrap_or(ObjectUuid([0; 16]));
         for (key, value) in element.fields() {
-            let is_list = IDENTIFIED.contains(&key) || OTHER_LISTS.contains(&key);
-            match completed.iter().find(|(name, _)| *name == key) {
+            match new_fields.iter().find(|(name, _)| *name == key) {
                 Some((_, Some(text))) => self.text(value, text),
-                _ if value.raw == "null" && self.scope == NormaliseScope::Change => {}
-                _ if value.raw == "null" && (is_list || TAG_KEYS.contains(&key)) => {
-                    self.splice.replace(value.raw, "[]")
-                }
-                _ if is_list => value.members().for_each(|member| self.member(&uuid, key, &member)),
-                _ if TAG_KEYS.contains(&key) => value.members().for_each(|tag| self.tag(&tag)),
-                _ if value.kind == Kind::Scalar => self.scalar(element, key, value),
-                _ => {}
+                _ => self.normalise_field(element, &uuid, key, value),
             }
         }
     }
 
+    /// Normalises one field of `element`, whose UUID is `uuid`.
+    fn normalise_field(&mut self, element: &Value<'_>, uuid: &ObjectUuid, key: &str, value: &Value<'_>) {
+        // A partial update is not filled in, because the event may have the field.
+        let is_null = value.raw == "null";
+        if is_null && self.scope == NormaliseScope::Change {
+            return;
+        }
+
+        let is_element_list = IDENTIFIED.contains(&key) || OTHER_LISTS.contains(&key);
+        let is_tag_list = TAG_KEYS.contains(&key);
+        if is_null && (is_element_list || is_tag_list) {
+            self.splice.replace(value.raw, "[]");
+        } else if is_element_list {
+            for member in value.members() {
+                self.member(uuid, key, &member);
+            }
+        } else if is_tag_list {
+            for tag in value.members() {
+                self.tag(&tag);
+            }
+        } else if value.kind == Kind::Scalar {
+            self.scalar(element, key, value);
+        }
+    }
+
+    /// Rewrites a single value as MISP writes it: flags as booleans, and times, numbers and texts as strings.
+    ///
+    /// A value that cannot be read is left unchanged.
     fn scalar(&mut self, element: &Value<'_>, key: &str, value: &Value<'_>) {
+        if FLAGS.contains(&key) {
+            if let Some(flag) = scalars::boolean(value) {
+                self.splice.replace(value.raw, if flag { "true" } else { "false" });
+            }
+            return;
+        }
+
         let is_string = value.raw.starts_with('"');
         let text = match key {
             "comment" if value.raw == "null" => Some(String::new()),
@@ -106,19 +150,11 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             "uuid" if value.raw.len() != "\"\"".len() + 36 => scalars::uuid(value).map(|uuid| uuid.hyphenated()),
             _ if TIMES.contains(&key) => scalars::seconds(value).map(|seconds| seconds.to_string()),
             _ if NUMBERS.contains(&key) => scalars::whole_number(value),
-            _ if FLAGS.contains(&key) => {
-                if let Some(flag) = scalars::boolean(value) {
-                    self.splice.replace(value.raw, if flag { "true" } else { "false" });
-                }
-                None
-            }
-            "value" if !is_string && has_whole_number_type(element) => {
-                let of_flag = || scalars::boolean(value).map(|flag| u8::from(flag).to_string());
-                scalars::whole_number(value).or_else(of_flag).or_else(|| Some(value.raw.to_owned()))
-            }
+            "value" if !is_string && has_whole_number_type(element) => Some(format_numeric_value(value)),
             _ if TEXTS.contains(&key) && !is_string => Some(value.raw.to_owned()),
             _ => None,
         };
+
         if let Some(text) = text {
             self.text(value, &text);
         }
@@ -135,6 +171,17 @@ impl<'n, 'a> Normaliser<'n, 'a> {
     /// Replaces `value` with a string. `text` must not need escaping.
     fn text(&mut self, value: &Value<'_>, text: &str) {
         self.splice.replace(value.raw, &format!("\"{text}\""));
+    }
+}
+
+/// Writes `443.0` as `443`, and `true` as `1`. Anything else keeps its spelling.
+fn format_numeric_value(value: &Value<'_>) -> String {
+    if let Some(digits) = scalars::whole_number(value) {
+        return digits;
+    }
+    match scalars::boolean(value) {
+        Some(flag) => u8::from(flag).to_string(),
+        None => value.raw.to_owned(),
     }
 }
 

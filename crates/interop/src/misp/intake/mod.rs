@@ -51,6 +51,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
     let mut splice = EditCollector::new(&text);
     let mut count = 0usize;
     let mut lacks_timestamp = false;
+
     each_event(&text, &mut |document| {
         splice.drop_until(document.raw, if count == 0 { "" } else { "," });
         let event = document.get(WRAPPER).unwrap_or(document);
@@ -60,6 +61,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
         count += 1;
         Ok(())
     })?;
+
     splice.drop_rest();
     splice.finish().apply(&mut text);
     if count > 1 {

@@ -29,6 +29,7 @@ pub(super) fn seconds(value: &Value<'_>) -> Option<u64> {
         }
         return Some(number);
     }
+
     let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
     u64::try_from(text.parse::<Timestamp>().ok().or_else(in_utc)?.as_second()).ok()
 }
@@ -57,7 +58,7 @@ pub(super) fn uuid(value: &Value<'_>) -> Option<ObjectUuid> {
 /// The taxonomy's spelling of a TLP or PAP tag that differs from it in letter case and spaces only.
 pub(super) fn label(name: &str) -> Option<String> {
     let name: String = name.chars().filter(|c| *c != ' ').collect();
-    let is_it = |label: &&str| label.eq_ignore_ascii_case(&name);
-    let tlp = Tlp::ALL.into_iter().map(Tlp::label).chain(["tlp:white"]).find(is_it).map(str::to_lowercase);
-    tlp.or_else(|| Pap::ALL.into_iter().map(Pap::label).chain(["PAP:WHITE"]).find(is_it).map(str::to_owned))
+    let is_same = |label: &&str| label.eq_ignore_ascii_case(&name);
+    let tlp = Tlp::ALL.into_iter().map(Tlp::label).chain(["tlp:white"]).find(is_same).map(str::to_lowercase);
+    tlp.or_else(|| Pap::ALL.into_iter().map(Pap::label).chain(["PAP:WHITE"]).find(is_same).map(str::to_owned))
 }

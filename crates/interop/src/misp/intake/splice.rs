@@ -68,26 +68,38 @@ impl<'a> EditCollector<'a> {
 }
 
 impl PendingEdits {
+    /// Applies the edits to `text` in place, so that a large document is never in memory twice.
     pub(super) fn apply(self, text: &mut Vec<u8>) {
         if self.list.is_empty() {
             return;
         }
+
         // First shift the text right by the total inserted length, so that writing never overtakes reading.
         let length = text.len();
         let shift = self.inserted.len();
-        text.reserve_exact(shift + "[]".len());
+        text.reserve_exact(shift + "[]".len()); // The caller may wrap the result in brackets.
         text.resize(length + shift, 0);
         text.copy_within(..length, shift);
+
+        // `read` is an offset into the original text, and `written` one into the result.
         let mut read = 0;
         let mut written = 0;
         let mut inserted = self.inserted.as_bytes();
         for edit in self.list {
+            // Copy the unchanged text before the edit.
             text.copy_within(read + shift..edit.start + shift, written);
             written += edit.start - read;
-            let (new, rest) = inserted.split_at(edit.inserted as usize);
-            text.iter_mut().skip(written).zip(new).for_each(|(old, new)| *old = *new);
-            (read, written, inserted) = (edit.start + edit.removed as usize, written + new.len(), rest);
+
+            // Write the replacement, and skip what it replaces.
+            let (replacement, rest) = inserted.split_at(edit.inserted as usize);
+            for (target, byte) in text.iter_mut().skip(written).zip(replacement) {
+                *target = *byte;
+            }
+            inserted = rest;
+            written += replacement.len();
+            read = edit.start + edit.removed as usize;
         }
+
         text.copy_within(read + shift.., written);
         text.truncate(written + length - read);
     }

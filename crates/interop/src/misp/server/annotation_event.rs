@@ -46,7 +46,7 @@ impl IndexEntry {
 }
 
 pub(super) fn annotated_event(uuid: &ObjectUuid, event: &Fields) -> Option<ObjectUuid> {
-    uuid_at(event, "extends_uuid").filter(|_| is_annotation_event(uuid))
+    if is_annotation_event(uuid) { uuid_at(event, "extends_uuid") } else { None }
 }
 
 fn compose([e, f, g, h, i]: [u8; 5], [j, k, l, m, n]: [u8; 5]) -> ObjectUuid {

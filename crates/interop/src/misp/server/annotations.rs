@@ -42,6 +42,7 @@ impl AnnotationTarget {
         if around.is_some_and(|around| around.labels.covers(&self.labels)) {
             return;
         }
+
         fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
         let level = self.labels.level();
         let own = plain(fields.get("distribution"));
@@ -97,19 +98,24 @@ fn modified(kind: ElementKind, fields: &Fields) -> String {
     }
 }
 
-/// Completes a note, opinion or relationship. `creator` and `timestamp` are its event's.
+/// Adds the fields that a MISP server needs to store a note, opinion or relationship about the given subject.
+///
+/// `creator` and `timestamp` are those of the event, and stand in if the annotation lacks its own.
 fn complete(
     fields: &mut Fields,
     kind: ElementKind,
-    about: (ElementKind, ObjectUuid),
+    (subject_kind, subject_uuid): (ElementKind, ObjectUuid),
     creator: &Value,
     timestamp: &str,
 ) {
-    let creator = fields.get("Orgc").filter(|named| named.get("uuid").is_some()).unwrap_or(creator).clone();
+    let creator =
+        fields.get("Orgc").filter(|organisation| organisation.get("uuid").is_some()).unwrap_or(creator).clone();
+
     // Without authors, MISP shows the user that stores it.
     fields.retain(|key, value| key != "authors" || !(value.is_null() || *value == ""));
-    let stated = json!({
-        "object_uuid": about.1.hyphenated(),
+
+    let overrides = json!({
+        "object_uuid": subject_uuid.hyphenated(),
         // MISP fails on a reply that lacks this.
         "note_type_name": kind.key(),
         "orgc_uuid": creator.get("uuid"),
@@ -118,16 +124,16 @@ fn complete(
         "locked": true,
     });
     let defaults = json!({
-        "object_type": about.0.key(),
+        "object_type": subject_kind.key(),
         "authors": creator.get("name"),
         "modified": local_time(timestamp.parse().unwrap_or(0)),
     });
-    set(fields, stated, defaults);
+    set(fields, overrides, defaults);
 }
 
-fn set(fields: &mut Fields, stated: Value, defaults: Value) {
-    let (Value::Object(stated), Value::Object(defaults)) = (stated, defaults) else { return };
-    fields.extend(stated);
+fn set(fields: &mut Fields, overrides: Value, defaults: Value) {
+    let (Value::Object(overrides), Value::Object(defaults)) = (overrides, defaults) else { return };
+    fields.extend(overrides);
     for (key, value) in defaults {
         fields.entry(key).or_insert(value);
     }
@@ -155,34 +161,49 @@ impl ServedEvent {
         self.elements(&|kind, _| kind.is_annotation()).iter().map(|element| self.annotation(element)).collect()
     }
 
+    /// Copies an annotation out of this event, with the fields and labels that it needs to stand alone.
     fn annotation(&self, element: &Element<'_>) -> Annotation {
         let own = self.target(element);
         let mut fields = element.fields.clone();
         let parent = element.path.iter().rev().nth(1).copied();
-        let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
-        let timestamp = plain(self.fields.get("timestamp"));
+
         let subject = if own.kind == ElementKind::Proposal {
-            let is_edit = parent.is_some() || !["", "0"].contains(&plain(fields.get("old_id")).as_str());
-            let attribute = parent.map(|(_, uuid)| uuid).or(uuid_of(&fields)).filter(|_| is_edit);
-            let stated = json!({
-                "event_id": self.numbering.number_of(&own.event).to_string(),
-                "event_uuid": own.event.hyphenated(),
-                "old_id": attribute.map_or(0, |uuid| self.numbering.number_of(&uuid)).to_string(),
-                "old_uuid": attribute.map(|uuid| uuid.hyphenated()),
-            });
-            let defaults =
-                json!({ "Org": creator, "timestamp": timestamp, "deleted": false, "to_ids": false, "comment": "" });
-            set(&mut fields, stated, defaults);
-            attribute.unwrap_or(own.event)
+            self.complete_proposal(&mut fields, own.event, parent.map(|(_, uuid)| uuid))
         } else {
-            let subject = parent.map(|(_, uuid)| uuid).or(uuid_at(&fields, "object_uuid")).unwrap_or(own.event);
-            let about = (parent.map_or(ElementKind::Event, |(kind, _)| kind), subject);
-            complete(&mut fields, own.kind, about, &creator, &timestamp);
+            let (subject_kind, subject) = match parent {
+                Some(parent) => parent,
+                None => (ElementKind::Event, uuid_at(&fields, "object_uuid").unwrap_or(own.event)),
+            };
+            let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+            let timestamp = plain(self.fields.get("timestamp"));
+            complete(&mut fields, own.kind, (subject_kind, subject), &creator, &timestamp);
             fields.insert("distribution".into(), own.labels.level().into());
             subject
         };
+
         label(&mut fields, &own.labels, None);
         Annotation { own, subject, fields }
+    }
+
+    /// Adds the fields that a MISP server needs to store a proposal. Returns the attribute that it edits, or else `event`.
+    fn complete_proposal(&self, fields: &mut Fields, event: ObjectUuid, parent: Option<ObjectUuid>) -> ObjectUuid {
+        // A proposed edit is nested in its attribute, or has an `old_id` and shares the attribute's UUID.
+        let has_old_id = !["", "0"].contains(&plain(fields.get("old_id")).as_str());
+        let attribute = if parent.is_none() && has_old_id { uuid_of(fields) } else { parent };
+        let overrides = json!({
+            "event_id": self.numbering.number_of(&event).to_string(),
+            "event_uuid": event.hyphenated(),
+            "old_id": attribute.map_or(0, |uuid| self.numbering.number_of(&uuid)).to_string(),
+            "old_uuid": attribute.map(|uuid| uuid.hyphenated()),
+        });
+
+        let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+        let timestamp = plain(self.fields.get("timestamp"));
+        let defaults =
+            json!({ "Org": creator, "timestamp": timestamp, "deleted": false, "to_ids": false, "comment": "" });
+
+        set(fields, overrides, defaults);
+        attribute.unwrap_or(event)
     }
 
     /// Adds the fields that a MISP server needs to store nested analyst data.
@@ -199,6 +220,7 @@ impl ServedEvent {
                     .for_each(|fields| complete(fields, child, (kind, uuid), &creator, &timestamp));
             }
         };
+
         complete_children(ElementKind::Event, self.uuid, &mut self.fields);
         self.each_element_mut(&mut |kind, uuid, fields| complete_children(kind, uuid, fields));
     }
@@ -206,7 +228,10 @@ impl ServedEvent {
     /// Shows annotations of other organisations under the elements that they are about.
     pub fn add_annotations(&mut self, annotations: Vec<Annotation>) {
         let mut by_subject = HashMap::<ObjectUuid, Vec<Annotation>>::new();
-        annotations.into_iter().for_each(|one| by_subject.entry(one.subject).or_default().push(one));
+        for annotation in annotations {
+            by_subject.entry(annotation.subject).or_default().push(annotation);
+        }
+
         let mut add = |uuid: ObjectUuid, parent: &mut Fields| {
             for Annotation { own, fields, .. } in by_subject.remove(&uuid).unwrap_or_default() {
                 if let Value::Array(list) = parent.entry(own.kind.key()).or_insert_with(|| json!([])) {
@@ -214,6 +239,7 @@ impl ServedEvent {
                 }
             }
         };
+
         add(self.uuid, &mut self.fields);
         self.each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
     }

@@ -96,47 +96,46 @@ impl CustomCluster {
     /// Reads one member of the list that a server pushes; `sender` is its creator if it names none. `is_lowered` says that the
     /// sender has lowered "connected communities" to "this community", as MISP does before it pushes.
     pub fn pushed(pushed: &Json, sender: &Organisation, is_lowered: bool) -> Result<Self, ClusterError> {
-        let given = pushed.get(CLUSTER).unwrap_or(pushed).as_object().ok_or(ClusterError::Incomplete)?;
-        if is_true(given.get("default")) {
+        let input = pushed.get(CLUSTER).unwrap_or(pushed).as_object().ok_or(ClusterError::Incomplete)?;
+        if is_true(input.get("default")) {
             return Err(ClusterError::Default);
         }
-        let galaxy = given.get(GALAXY).and_then(Json::as_object).ok_or(ClusterError::Incomplete)?;
-        let uuid = uuid_of(given).ok_or(ClusterError::Incomplete)?;
-        let type_name = plain(given.get("type"));
-        if type_name.is_empty() || plain(given.get("value")).is_empty() {
+
+        let galaxy = input.get(GALAXY).and_then(Json::as_object).ok_or(ClusterError::Incomplete)?;
+        let uuid = uuid_of(input).ok_or(ClusterError::Incomplete)?;
+        let type_name = plain(input.get("type"));
+        if type_name.is_empty() || plain(input.get("value")).is_empty() {
             return Err(ClusterError::Incomplete);
         }
-        let relation = |given: &Fields| {
-            let mut relation = pick(given, &RELATION_FIELDS);
-            // MISP gives relations no UUID, and a hub needs one to find their marking again.
-            let target = Json::from(pick(given, RELATION_FIELDS.split_at(2).0)).to_string();
-            let own = portable_uuid(&derived_uuid(&[b"relation", &uuid.0, target.as_bytes()]));
-            relation.insert("uuid".into(), own.hyphenated().into());
-            relation.insert("default".into(), false.into());
-            raise_distribution(&mut relation, is_lowered);
-            Json::from(relation)
-        };
-        let mut fields = pick(given, &CLUSTER_FIELDS);
+
+        // Copy only known fields, because the others are local to the sending server.
+        let mut fields = pick(input, &CLUSTER_FIELDS);
         raise_distribution(&mut fields, is_lowered);
         if let Some(Json::Array(authors)) = fields.get_mut("authors") {
             // A mailbox identifies a person, and would hold the cluster for review.
             authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
         }
-        let elements = members(given, ELEMENTS).map(|element| Json::from(pick(element, &["key", "value"])));
-        let stated = [
-            ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", plain(given.get("uuid"))).into()),
+
+        let elements = members(input, ELEMENTS).map(|element| Json::from(pick(element, &["key", "value"])));
+        let relations = members(input, RELATIONS).map(|relation| read_pushed_relation(relation, &uuid, is_lowered));
+        let assigned_fields = [
+            ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", plain(input.get("uuid"))).into()),
             ("default", false.into()),
-            ("Orgc", creator(given.get("Orgc"), sender)),
+            ("Orgc", creator(input.get("Orgc"), sender)),
             (ELEMENTS, elements.collect()),
-            (RELATIONS, members(given, RELATIONS).map(relation).collect()),
+            (RELATIONS, relations.collect()),
         ];
-        fields.extend(stated.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+        fields.extend(assigned_fields.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+
         // `galaxy_clusters/view` has the analyst data in the cluster or beside it.
         for key in ElementKind::ANALYST_DATA.map(ElementKind::key) {
-            let list =
-                given.get(key).or(pushed.get(key)).filter(|list| list.as_array().is_some_and(|it| !it.is_empty()));
-            fields.extend(list.map(|list| (key.to_owned(), list.clone())));
+            if let Some(Json::Array(list)) = input.get(key).or(pushed.get(key))
+                && !list.is_empty()
+            {
+                fields.insert(key.to_owned(), list.clone().into());
+            }
         }
+
         let cluster = Self::of(&pick(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
         if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
     }
@@ -149,6 +148,7 @@ impl CustomCluster {
         if !tag.to_ascii_lowercase().contains(&uuid.hyphenated()) || is_true(fields.get("default")) {
             return None;
         }
+
         let galaxy: Fields =
             galaxy.iter().filter(|(key, _)| *key != CLUSTER).map(|(key, value)| (key.clone(), value.clone())).collect();
         let version = version_of(&fields);
@@ -169,7 +169,7 @@ impl CustomCluster {
     /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
     /// restricted clusters and relations yield nothing.
     fn relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
-        let own = wide_level(&self.fields).filter(|_| is_true(self.fields.get("published")));
+        let own = if is_true(self.fields.get("published")) { wide_level(&self.fields) } else { None };
         members(&self.fields, RELATIONS).filter_map(move |relation| {
             let target = ObjectUuid::parse_hyphenated(&plain(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;
             Some((target, wide_level(relation)?.min(own.clone()?)))
@@ -197,7 +197,8 @@ impl CustomCluster {
         let mut galaxy = pick(&self.galaxy, &GALAXY_FIELDS);
         let galaxy_id = number(uuid_of(&self.galaxy));
         galaxy.insert("id".into(), galaxy_id.clone().into());
-        let stated = [
+
+        let assigned_fields = [
             ("id", number(Some(self.uuid)).into()),
             ("galaxy_id", galaxy_id.into()),
             ("galaxy_uuid", plain(galaxy.get("uuid")).into()),
@@ -208,14 +209,15 @@ impl CustomCluster {
             ("locked", true.into()),
             (GALAXY, galaxy.into()),
         ];
-        fields.extend(stated.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+        fields.extend(assigned_fields.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
         fields
     }
 
     /// Adds the cluster to `galaxies`, unless they contain this version or a newer one.
     fn put_into(&self, galaxies: &mut Vec<Fields>) {
-        let is_it = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
-        let known = galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_it(cluster));
+        let is_same = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
+        let known =
+            galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_same(cluster));
         if let Some(known) = known {
             if version_of(known) < self.version {
                 // Keep the analyst data, which MISP pushes separately from its cluster.
@@ -224,6 +226,7 @@ impl CustomCluster {
             }
             return;
         }
+
         let own = galaxies.iter_mut().find(|galaxy| uuid_of(galaxy) == uuid_of(&self.galaxy));
         match own.and_then(|galaxy| galaxy.get_mut(CLUSTER)?.as_array_mut()) {
             Some(clusters) => clusters.push(self.fields.clone().into()),
@@ -266,61 +269,114 @@ impl Revision {
         earlier: Option<&[u8]>,
         pushed: PushedClusters<'_>,
     ) -> Result<(), ParseError> {
-        let mut attached = HashMap::<(ElementKind, ObjectUuid), Vec<CustomCluster>>::new();
-        if let Some(earlier) = earlier.filter(|earlier| mentions(earlier, CLUSTER)) {
-            each_taggable(earlier, &mut |key, element| {
-                let tags: Vec<String> = tag_names(element).collect();
-                for galaxy in galaxies_of(element).unwrap_or_default() {
-                    let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_related();
-                    attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
-                }
-            })?;
-        }
+        let mut attached = match earlier {
+            Some(earlier) if mentions(earlier, CLUSTER) => find_attached_clusters(earlier)?,
+            _ => AttachedClusters::new(),
+        };
         if attached.is_empty() && !mentions(document, TAG_PREFIX) {
             return Ok(());
         }
-        let mut bytes = 0;
-        let mut placed = HashSet::new();
-        let mut targets = HashMap::new();
-        each_taggable(document, &mut |key, element| {
+
+        let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
+        each_taggable(document, &mut |(kind, uuid), element| {
             let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
-            let had = attached.remove(&key).unwrap_or_default();
-            if tags.is_empty() && had.is_empty() {
+            let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
+            if tags.is_empty() && earlier_clusters.is_empty() {
                 return;
             }
-            let Some(before) = galaxies_of(element) else { return };
-            let mut galaxies = before.clone();
-            for cluster in &had {
-                if tags.contains(&cluster.tag) && !cluster.is_related() {
-                    cluster.put_into(&mut galaxies)
-                } else {
-                    remove(&mut galaxies, cluster)
-                }
-            }
-            for cluster in tags.iter().filter_map(|tag| pushed(tag)) {
-                let is_update = had.iter().any(|known| known.uuid == cluster.uuid);
-                if placed.insert(cluster.uuid) || is_update || bytes < COPIES_BYTES_MAX {
-                    bytes += cluster.bytes;
-                    cluster.put_into(&mut galaxies);
-                }
-            }
-            let tagged = galaxies.iter().flat_map(custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
-            let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.relations())).collect();
-            for (target, level) in relations {
-                let newest = targets.entry(target).or_insert_with(|| pushed(&target.hyphenated()));
-                let earlier = had.iter().find(|cluster| cluster.uuid == target);
-                if placed.insert(target) || earlier.is_some() || bytes < COPIES_BYTES_MAX {
-                    for cluster in earlier.into_iter().chain(newest.as_deref()).filter(|it| !tags.contains(&it.tag)) {
-                        bytes += cluster.bytes;
-                        cluster.as_related(&level).put_into(&mut galaxies);
-                    }
-                }
-            }
-            if galaxies != before {
-                self.update(key.0, key.1, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
+            let Some(original) = galaxies_of(element) else { return };
+
+            let mut galaxies = original.clone();
+            embedder.embed_tagged(&tags, &earlier_clusters, &mut galaxies);
+            embedder.embed_related(&tags, &earlier_clusters, &mut galaxies);
+
+            if galaxies != original {
+                self.update(kind, uuid, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
             }
         })
     }
+}
+
+/// The custom clusters that each element has because of its tags or their relations.
+type AttachedClusters = HashMap<(ElementKind, ObjectUuid), Vec<CustomCluster>>;
+
+fn find_attached_clusters(document: &[u8]) -> Result<AttachedClusters, ParseError> {
+    let mut attached = AttachedClusters::new();
+    each_taggable(document, &mut |key, element| {
+        let tags: Vec<String> = tag_names(element).collect();
+        for galaxy in galaxies_of(element).unwrap_or_default() {
+            let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_related();
+            attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
+        }
+    })?;
+    Ok(attached)
+}
+
+/// Embeds clusters in the elements of one event, within [`COPIES_BYTES_MAX`].
+struct ClusterEmbedder<'p> {
+    pushed: PushedClusters<'p>,
+    /// The size of the copies so far.
+    bytes: usize,
+    /// The clusters that some element has already.
+    embedded: HashSet<ObjectUuid>,
+    /// Caches the look-ups of relation targets.
+    targets: HashMap<ObjectUuid, Option<Arc<CustomCluster>>>,
+}
+
+impl ClusterEmbedder<'_> {
+    /// Gives an element's `galaxies` the newest cluster for each of its `tags`, and removes its other `earlier` clusters.
+    fn embed_tagged(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
+        for cluster in earlier {
+            if tags.contains(&cluster.tag) && !cluster.is_related() {
+                cluster.put_into(galaxies);
+            } else {
+                remove(galaxies, cluster);
+            }
+        }
+
+        for tag in tags {
+            let Some(cluster) = (self.pushed)(tag) else { continue };
+            let is_first_copy = self.embedded.insert(cluster.uuid);
+            let is_update = earlier.iter().any(|known| known.uuid == cluster.uuid);
+            if is_first_copy || is_update || self.bytes < COPIES_BYTES_MAX {
+                self.bytes += cluster.bytes;
+                cluster.put_into(galaxies);
+            }
+        }
+    }
+
+    /// Adds the clusters that the tagged ones in `galaxies` relate to.
+    fn embed_related(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
+        let tagged = galaxies.iter().flat_map(custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
+        let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.relations())).collect();
+
+        for (target, level) in relations {
+            let pushed_copy = self.targets.entry(target).or_insert_with(|| (self.pushed)(&target.hyphenated()));
+            let earlier_copy = earlier.iter().find(|cluster| cluster.uuid == target);
+            let is_first_copy = self.embedded.insert(target);
+            if is_first_copy || earlier_copy.is_some() || self.bytes < COPIES_BYTES_MAX {
+                // Both copies are offered, and the newer one stays.
+                let copies = earlier_copy.into_iter().chain(pushed_copy.as_deref());
+                for cluster in copies.filter(|cluster| !tags.contains(&cluster.tag)) {
+                    self.bytes += cluster.bytes;
+                    cluster.as_related(&level).put_into(galaxies);
+                }
+            }
+        }
+    }
+}
+
+/// Reads one relation of a pushed `cluster`.
+fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) -> Json {
+    // MISP gives relations no UUID, and a hub needs one to find their marking again.
+    let target = Json::from(pick(input, RELATION_FIELDS.split_at(2).0)).to_string();
+    let uuid = portable_uuid(&derived_uuid(&[b"relation", &cluster.0, target.as_bytes()]));
+
+    let mut relation = pick(input, &RELATION_FIELDS);
+    relation.insert("uuid".into(), uuid.hyphenated().into());
+    relation.insert("default".into(), false.into());
+    raise_distribution(&mut relation, is_lowered);
+    Json::from(relation)
 }
 
 fn custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> {

@@ -45,21 +45,28 @@ pub(super) fn conform_tags(element: &mut Fields) {
 
 /// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
 fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
+    // Clients would misinterpret fields with these names.
     let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
-    reserved.iter().for_each(|key| replace(element, key, None));
+    for key in &reserved {
+        replace(element, key, None);
+    }
+
+    // Repair each field by its rule, descending into nested records.
     let mut is_usable = true;
     for (key, rule) in kind.rules() {
         match *rule {
             FieldRule::List(RecordSchema::Tag) => conform_tags(element),
-            FieldRule::List(kind) => repair_list(element, key, kind, timestamp),
-            FieldRule::One(kind) => match element.get_mut(key) {
+            FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
+            FieldRule::One(inner_kind) => match element.get_mut(key) {
                 None => {}
-                Some(Value::Object(inner)) => is_usable &= repair(inner, kind, timestamp),
+                Some(Value::Object(inner)) => is_usable &= repair(inner, inner_kind, timestamp),
                 Some(_) => replace(element, key, None),
             },
             rule => is_usable &= repair_field(element, key, rule, timestamp),
         }
     }
+
+    // Some rules concern several fields together.
     match kind {
         RecordSchema::Attribute => repair_type(element),
         // A relation needs its cluster's UUID as its source.
@@ -93,6 +100,30 @@ enum FieldRepair {
     Unusable,
 }
 
+impl FieldRepair {
+    fn valid_or(is_valid: bool, otherwise: Self) -> Self {
+        if is_valid { Self::Valid } else { otherwise }
+    }
+
+    fn replace_with(text: &str) -> Self {
+        Self::Replaced(Some(text.into()))
+    }
+
+    /// Converts `value` to its `canonical` spelling, unless it has that already.
+    fn respell(value: &Value, canonical: String) -> Self {
+        if value.as_str() == Some(canonical.as_str()) { Self::Valid } else { Self::Converted(canonical.into()) }
+    }
+
+    /// Accepts a string, and converts a number or a boolean to one.
+    fn convert_to_text_or(value: &Value, otherwise: Self) -> Self {
+        match value {
+            Value::String(_) => Self::Valid,
+            Value::Number(_) | Value::Bool(_) => Self::Converted(value.to_string().into()),
+            _ => otherwise,
+        }
+    }
+}
+
 fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
     use FieldRule::{Name, Required, RequiredModel, Score, Text};
     let outcome = match (element.get(key), rule) {
@@ -100,6 +131,7 @@ fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64
         (None, _) => FieldRepair::Valid,
         (Some(value), _) => check(value, rule, timestamp),
     };
+
     match outcome {
         FieldRepair::Valid => {}
         FieldRepair::Converted(value) => drop(element.insert(key.to_owned(), value)),
@@ -109,50 +141,58 @@ fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64
     true
 }
 
+/// Decides whether a field's `value` meets its `rule`, and how to repair it if not.
+///
+/// `timestamp` is that of the event, and stands in for unreadable dates and timestamps.
 fn check(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
+    use FieldRepair::{Converted, Replaced, Unusable, Valid};
+
     let text = value.as_str();
-    let spelled = |canonical: String| match text == Some(canonical.as_str()) {
-        true => FieldRepair::Valid,
-        false => FieldRepair::Converted(canonical.into()),
-    };
-    let replaced = |text: &str| FieldRepair::Replaced(Some(text.into()));
-    let valid_or = |is_valid: bool, otherwise: FieldRepair| if is_valid { FieldRepair::Valid } else { otherwise };
-    let as_text = |otherwise: FieldRepair| match value {
-        Value::String(_) => FieldRepair::Valid,
-        Value::Number(_) | Value::Bool(_) => FieldRepair::Converted(value.to_string().into()),
-        _ => otherwise,
-    };
     match rule {
-        FieldRule::Text(default) => as_text(replaced(default)),
-        FieldRule::OptionalText => valid_or(value.is_null(), as_text(FieldRepair::Replaced(Some(Value::Null)))),
-        FieldRule::Required => as_text(FieldRepair::Unusable),
-        FieldRule::Name => valid_or(text.is_some_and(is_template_name), replaced("unknown")),
-        FieldRule::Flag => valid_or(value.is_boolean(), FieldRepair::Converted(is_true(Some(value)).into())),
-        FieldRule::Integer => valid_or(value.is_null() || integer(value).is_some(), FieldRepair::Replaced(None)),
-        FieldRule::Level { min, max, default } => match integer(value).filter(|level| (min..=max).contains(level)) {
-            Some(level) => spelled(level.to_string()),
-            None => replaced(default),
-        },
-        FieldRule::Score => valid_or(integer(value).is_some_and(|score| score <= 100), FieldRepair::Unusable),
-        FieldRule::Timestamp => match moment::timestamp(value) {
-            Some(seconds) => spelled(seconds.to_string()),
-            None => replaced(&timestamp.to_string()),
-        },
-        FieldRule::Date => match text.and_then(|text| text.get(..10)).filter(|day| moment::is_iso(day)) {
-            Some(day) => spelled(day.to_owned()),
-            None => replaced(&moment::date_of(timestamp)),
-        },
-        FieldRule::Seen if value.is_null() || text.is_some_and(moment::is_iso) => FieldRepair::Valid,
-        FieldRule::Seen => FieldRepair::Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
-        FieldRule::LocalTime if value.is_null() || text.is_some_and(moment::is_local_time) => FieldRepair::Valid,
-        FieldRule::LocalTime => {
-            FieldRepair::Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into()))
+        // These fields may be null.
+        FieldRule::OptionalText | FieldRule::Base64 | FieldRule::Integer | FieldRule::Seen | FieldRule::LocalTime
+            if value.is_null() =>
+        {
+            Valid
         }
-        FieldRule::Base64 => valid_or(value.is_null() || text.is_some_and(is_base64), FieldRepair::Replaced(None)),
-        FieldRule::Model => valid_or(text.is_some_and(schema::is_model), FieldRepair::Replaced(None)),
-        FieldRule::RequiredModel => valid_or(text.is_some_and(schema::is_model), FieldRepair::Unusable),
-        FieldRule::NotNull => valid_or(!value.is_null(), FieldRepair::Replaced(None)),
-        FieldRule::List(_) | FieldRule::One(_) => FieldRepair::Valid,
+        FieldRule::NotNull => FieldRepair::valid_or(!value.is_null(), Replaced(None)),
+
+        // Texts.
+        FieldRule::Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
+        FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
+        FieldRule::Required => FieldRepair::convert_to_text_or(value, Unusable),
+        FieldRule::Name => {
+            FieldRepair::valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
+        }
+        FieldRule::Base64 => FieldRepair::valid_or(text.is_some_and(is_base64), Replaced(None)),
+        FieldRule::Model => FieldRepair::valid_or(text.is_some_and(schema::is_model), Replaced(None)),
+        FieldRule::RequiredModel => FieldRepair::valid_or(text.is_some_and(schema::is_model), Unusable),
+
+        // Flags and numbers.
+        FieldRule::Flag => FieldRepair::valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
+        FieldRule::Integer => FieldRepair::valid_or(integer(value).is_some(), Replaced(None)),
+        FieldRule::Score => FieldRepair::valid_or(integer(value).is_some_and(|score| score <= 100), Unusable),
+        FieldRule::Level { min, max, default } => match integer(value) {
+            Some(level) if (min..=max).contains(&level) => FieldRepair::respell(value, level.to_string()),
+            _ => FieldRepair::replace_with(default),
+        },
+
+        // Times.
+        FieldRule::Timestamp => match moment::timestamp(value) {
+            Some(seconds) => FieldRepair::respell(value, seconds.to_string()),
+            None => FieldRepair::replace_with(&timestamp.to_string()),
+        },
+        FieldRule::Date => match text.and_then(|text| text.get(..10)) {
+            Some(day) if moment::is_iso(day) => FieldRepair::respell(value, day.to_owned()),
+            _ => FieldRepair::replace_with(&moment::date_of(timestamp)),
+        },
+        FieldRule::Seen if text.is_some_and(moment::is_iso) => Valid,
+        FieldRule::Seen => Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
+        FieldRule::LocalTime if text.is_some_and(moment::is_local_time) => Valid,
+        FieldRule::LocalTime => Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into())),
+
+        // Nested records are repaired field by field.
+        FieldRule::List(_) | FieldRule::One(_) => Valid,
     }
 }
 
@@ -161,6 +201,7 @@ fn repair_type(attribute: &mut Fields) {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
     let stated = text("type");
     let has_category = is_category(text("category"));
+
     let is_usable =
         |name: &str| default_category(name).is_some() && (name != "datetime" || moment::is_iso(text("value")));
     let replacement = (!is_usable(stated)).then(|| {
@@ -168,6 +209,7 @@ fn repair_type(attribute: &mut Fields) {
         spellings.into_iter().find(|name| is_usable(name)).unwrap_or_else(|| "other".to_owned())
     });
     let category = default_category(replacement.as_deref().unwrap_or(stated));
+
     if let Some(type_name) = replacement {
         replace(attribute, "type", Some(type_name.into()));
     }

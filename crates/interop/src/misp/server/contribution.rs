@@ -12,7 +12,7 @@ use super::number::new_uuid;
 use super::tokens::RawJsonWriter;
 use super::values::{event_of, time_of, uuid_of};
 use crate::format::ParseError;
-use crate::json::{Kind, parse_large};
+use crate::json::{Kind, Value, parse_large};
 use crate::misp::labels::is_true;
 use crate::misp::{not_misp, single};
 
@@ -40,8 +40,20 @@ pub enum Creator<'a> {
     IfUnnamed(&'a Organisation),
 }
 
+impl<'a> Creator<'a> {
+    /// The organisation to record as the event's creator, or `None` if the one that the event names stays.
+    fn choose_replacement(self, event: &Value<'_>) -> Option<&'a Organisation> {
+        let name = event.get("Orgc").and_then(|creator| creator.text_at("name"));
+        let is_named = name.is_some_and(|name| !name.is_empty());
+        match self {
+            Self::IfUnnamed(_) if is_named => None,
+            Self::Always(creator) | Self::IfUnnamed(creator) => Some(creator),
+        }
+    }
+}
+
 impl Contribution {
-    /// Reads one event. Missing event and element UUIDs are derived from `spare`, which must stay secret so that readers cannot
+    /// Reads one event. Missing event and element UUIDs are derived from `uuid_seed`, which must stay secret so that readers cannot
     /// compute the UUIDs of withheld elements. A missing or future timestamp is replaced with `now`.
     ///
     /// # Errors
@@ -49,45 +61,44 @@ impl Contribution {
     pub fn read(
         native: impl Into<Vec<u8>>,
         creator: Creator<'_>,
-        spare: ObjectUuid,
+        uuid_seed: ObjectUuid,
         now: UnixSeconds,
     ) -> Result<Self, ParseError> {
         let native = native.into();
         let document = parse_large(&native)?;
         let event = event_of(single(&document)?);
         let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
+
         let uuid = match event.get("uuid") {
             Some(_) => uuid_of(event).ok_or(ParseError::NoUuid("event"))?,
-            None => new_uuid(&[b"event", &spare.0]),
+            None => new_uuid(&[b"event", &uuid_seed.0]),
         };
-        let saved = time_of(event).filter(|saved| (1..now.0).contains(saved)).unwrap_or(now.0);
-        let name = event.get("Orgc").and_then(|creator| creator.text_at("name"));
-        let is_named = name.is_some_and(|name| !name.is_empty());
-        let creator = match creator {
-            Creator::IfUnnamed(_) if is_named => None,
-            Creator::Always(creator) | Creator::IfUnnamed(creator) => Some(creator),
-        };
-        let creator = creator.map(|creator| json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }));
+        let timestamp = time_of(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
+        let creator = creator.choose_replacement(event);
 
+        // Write the fields that the server sets.
         let mut out = RawJsonWriter::event();
-        let mut newcomers = NewElementWriter::new(spare, saved);
+        let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
         out.text("uuid", &uuid.hyphenated());
-        out.text("timestamp", &saved.to_string());
+        out.text("timestamp", &timestamp.to_string());
         // Readers receive the event only after the hub has published it.
         out.field("published", "true");
-        if let Some(creator) = &creator {
-            out.field("Orgc", &creator.to_string());
+        if let Some(creator) = creator {
+            out.field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
         }
-        let is_stated = |key: &str| {
+
+        // Copy the rest as the client wrote it, adding UUIDs to elements that have none.
+        let is_set_by_server = |key: &str| {
             ["uuid", "timestamp", "published", STANDING].contains(&key) || (key == "Orgc" && creator.is_some())
         };
-        for (key, value) in members.iter().filter(|(key, _)| !is_stated(key)) {
-            newcomers.write_field(key, value, &mut out);
+        for (key, value) in members.iter().filter(|(key, _)| !is_set_by_server(key)) {
+            element_writer.write_field(key, value, &mut out);
         }
+
         let title = event.text_at("info").unwrap_or_default().into_owned();
         let is_published = is_true(event.get("published"));
         let document = out.end_event().finish_in(native);
-        Ok(Self { uuid, version: ObjectVersion(saved), title, is_published, document })
+        Ok(Self { uuid, version: ObjectVersion(timestamp), title, is_published, document })
     }
 }
 

@@ -58,6 +58,42 @@ struct EventCriteria {
     date: TimeFilter,
 }
 
+impl EventCriteria {
+    fn matches_identity(&self, event: &Fields) -> bool {
+        matches_any_name(&self.id, Some(event))
+            && matches_any_name(&self.organisation, event.get("Orgc").and_then(Value::as_object))
+            && accept(&self.uuid, [text(event, "uuid")])
+            && accept(&self.extends, [text(event, "extends_uuid")])
+    }
+
+    fn matches_tags(&self, entry: &IndexEntry) -> bool {
+        let event = entry.fields();
+        let attribute_tags = entry.attribute_tags().keys().map(|(name, _)| name.as_str());
+        self.tags.as_ref().is_none_or(|filter| filter.accept_tags(tag_names(event)))
+            && self.excluded_tags.as_ref().is_none_or(|filter| filter.accept_tags(tag_names(event)))
+            && self.all_tags.as_ref().is_none_or(|filter| filter.accept_tags(tag_names(event).chain(attribute_tags)))
+    }
+
+    fn matches_properties(&self, event: &Fields) -> bool {
+        accept(&self.title, [text(event, "info")])
+            && accept(&self.threat_level, [text(event, "threat_level_id")])
+            && accept(&self.analysis, [text(event, "analysis")])
+            && accept(&self.distribution, [text(event, "distribution")])
+            && self.published.is_none_or(|flag| flag.accepts(is_true(event.get("published"))))
+            && self.timestamp.holds_field(event, "timestamp")
+            && self.publish_timestamp.holds_field(event, "publish_timestamp")
+            && self.date.holds_field(event, "date")
+    }
+}
+
+/// Whether an event or organisation passes `filter` by its ID, legacy ID, UUID or name.
+fn matches_any_name(filter: &Option<FilterTerms>, element: Option<&Fields>) -> bool {
+    let Some(filter) = filter else { return true };
+    let legacy_id = element.and_then(uuid_of).map(|uuid| legacy_number_of(&uuid).to_string());
+    let names = ["id", "uuid", "name"].into_iter().filter_map(|key| element?.get(key)?.as_str());
+    filter.accept(names.chain(legacy_id.as_deref()))
+}
+
 /// Index parameters that are not filters. A MISP server sends the last two with its pull rules, and applies them itself.
 const INDEX_OPTIONS: [&str; 6] = ["minimal", "sort", "direction", "desc", "type_attribute", "type_object"];
 
@@ -66,10 +102,11 @@ impl SearchCriteria {
     ///
     /// # Errors
     /// A filter is invalid or unsupported.
-    pub fn read(asked: &Fields, scope: RestSearchScope, now: u64) -> Result<Self, CriteriaError> {
-        let mut criteria = Self::read_with(asked, scope, MatchMode::Observable, now)?;
-        if let Some((demanding, excluding)) = criteria.event.all_tags.take().map(FilterTerms::split) {
-            (criteria.event.all_tags, criteria.event.excluded_tags) = (Some(demanding), excluding);
+    pub fn read(query: &Fields, scope: RestSearchScope, now: u64) -> Result<Self, CriteriaError> {
+        let mut criteria = Self::read_with(query, scope, MatchMode::Observable, now)?;
+        if let Some((required, excluded)) = criteria.event.all_tags.take().map(FilterTerms::split) {
+            criteria.event.all_tags = Some(required);
+            criteria.event.excluded_tags = excluded;
         }
         Ok(criteria)
     }
@@ -79,40 +116,56 @@ impl SearchCriteria {
     ///
     /// # Errors
     /// A parameter is invalid or unknown.
-    pub fn read_index(asked: &Fields, now: u64) -> Result<Self, CriteriaError> {
-        let asked = parameters::of_index(asked);
-        let criteria = Self::read_with(&asked, RestSearchScope::Events, MatchMode::ObservableOrPart, now)?;
-        refuse_unknown(&asked, &INDEX_OPTIONS).map(|()| criteria)
+    pub fn read_index(query: &Fields, now: u64) -> Result<Self, CriteriaError> {
+        let query = parameters::of_index(query);
+        let criteria = Self::read_with(&query, RestSearchScope::Events, MatchMode::ObservableOrPart, now)?;
+        refuse_unknown(&query, &INDEX_OPTIONS).map(|()| criteria)
     }
 
-    fn read_with(asked: &Fields, scope: RestSearchScope, values: MatchMode, now: u64) -> Result<Self, CriteriaError> {
-        if let Some(field) = UNSUPPORTED.into_iter().find(|field| asked.get(*field).is_some_and(is_on)) {
+    /// Reads the filters, page and order of a search. `value_mode` says how attribute values are compared.
+    fn read_with(
+        query: &Fields,
+        scope: RestSearchScope,
+        value_mode: MatchMode,
+        now: u64,
+    ) -> Result<Self, CriteriaError> {
+        // Ignoring a filter would return too many results, so refuse it.
+        if let Some(field) = UNSUPPORTED.into_iter().find(|field| query.get(*field).is_some_and(is_on)) {
             return Err(CriteriaError::Unsupported(field));
         }
-        let whole = |names: &[&str]| terms(asked, names, MatchMode::Whole);
-        let span = |names: &[&str]| TimeFilter::read(asked, names, now);
-        let of_events = scope == RestSearchScope::Events;
-        let mut attribute = AttributeCriteria::read(asked, scope, values, now)?;
+
+        // Each filter is read from a list of parameter names, which are aliases.
+        let exact_terms = |names: &[&str]| terms(query, names, MatchMode::Whole);
+        let time_range = |names: &[&str]| TimeFilter::read(query, names, now);
+        let is_event_search = scope == RestSearchScope::Events;
+
+        // In an event search, `tags` and `timestamp` refer to the event. Otherwise they refer to the attribute or object.
+        let mut attribute = AttributeCriteria::read(query, scope, value_mode, now)?;
         let event = EventCriteria {
-            id: whole(&["eventid", "event_id"])?,
-            uuid: whole(&["event_uuid"])?,
-            extends: whole(&["eventsExtendingUuid"])?,
-            organisation: whole(&["org", "orgc_id"])?,
-            tags: whole(&["event_tags"])?,
-            all_tags: attribute.tags.take_if(|_| of_events),
+            id: exact_terms(&["eventid", "event_id"])?,
+            uuid: exact_terms(&["event_uuid"])?,
+            extends: exact_terms(&["eventsExtendingUuid"])?,
+            organisation: exact_terms(&["org", "orgc_id"])?,
+            tags: exact_terms(&["event_tags"])?,
+            all_tags: if is_event_search { attribute.tags.take() } else { None },
             excluded_tags: None,
-            title: terms(asked, &["eventinfo"], MatchMode::Part)?,
-            threat_level: whole(&["threatlevel", "threat_level_id"])?,
-            analysis: whole(&["analysis"])?,
-            distribution: whole(&["distribution"])?,
-            published: FlagFilter::read(asked, "published")?,
-            timestamp: span(if of_events { &["event_timestamp", "timestamp"] } else { &["event_timestamp"] })?,
-            publish_timestamp: span(&["publish_timestamp", "last"])?,
-            date: span(&["from", "datefrom", "date"])?.and(span(&["to", "dateuntil"])?.ending()).in_days(),
+            title: terms(query, &["eventinfo"], MatchMode::Part)?,
+            threat_level: exact_terms(&["threatlevel", "threat_level_id"])?,
+            analysis: exact_terms(&["analysis"])?,
+            distribution: exact_terms(&["distribution"])?,
+            published: FlagFilter::read(query, "published")?,
+            timestamp: time_range(if is_event_search {
+                &["event_timestamp", "timestamp"]
+            } else {
+                &["event_timestamp"]
+            })?,
+            publish_timestamp: time_range(&["publish_timestamp", "last"])?,
+            date: time_range(&["from", "datefrom", "date"])?.and(time_range(&["to", "dateuntil"])?.ending()).in_days(),
         };
-        let metadata = is_true(asked.get("metadata"));
-        let page = parameters::page(asked)?;
-        Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(asked, scope)? })
+
+        let metadata = is_true(query.get("metadata"));
+        let page = parameters::page(query)?;
+        Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(query, scope)? })
     }
 
     /// Applies the defaults for block lists and rule sets: only `to_ids` attributes of published events.
@@ -140,34 +193,8 @@ impl SearchCriteria {
 
     /// Whether an event may match, judging only by its index entry.
     pub fn may_hold(&self, entry: &IndexEntry) -> bool {
-        let fields = entry.fields();
-        let event = &self.event;
-        let text = |key: &str| text(fields, key);
-        let is_named = |terms: &Option<FilterTerms>, element: Option<&Fields>| {
-            terms.as_ref().is_none_or(|terms| {
-                let legacy_id = element.and_then(uuid_of).map(|uuid| legacy_number_of(&uuid).to_string());
-                let names = ["id", "uuid", "name"].into_iter().filter_map(|key| element?.get(key)?.as_str());
-                terms.accept(names.chain(legacy_id.as_deref()))
-            })
-        };
-        let has_tags =
-            |terms: &Option<FilterTerms>| terms.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(fields)));
-        let attribute_tags = entry.attribute_tags().keys().map(|(name, _)| name.as_str());
-        is_named(&event.id, Some(fields))
-            && is_named(&event.organisation, fields.get("Orgc").and_then(Value::as_object))
-            && accept(&event.uuid, [text("uuid")])
-            && accept(&event.extends, [text("extends_uuid")])
-            && has_tags(&event.tags)
-            && has_tags(&event.excluded_tags)
-            && event.all_tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(fields).chain(attribute_tags)))
-            && accept(&event.title, [text("info")])
-            && accept(&event.threat_level, [text("threat_level_id")])
-            && accept(&event.analysis, [text("analysis")])
-            && accept(&event.distribution, [text("distribution")])
-            && event.published.is_none_or(|flag| flag.accepts(is_true(fields.get("published"))))
-            && event.timestamp.holds_field(fields, "timestamp")
-            && event.publish_timestamp.holds_field(fields, "publish_timestamp")
-            && event.date.holds_field(fields, "date")
+        let event = entry.fields();
+        self.event.matches_identity(event) && self.event.matches_tags(entry) && self.event.matches_properties(event)
     }
 
     /// Whether evaluating the search requires the event's content.
@@ -250,8 +277,8 @@ impl TagCriteria {
     ///
     /// # Errors
     /// Fails if there is no tag name, or too many.
-    pub fn read(asked: &Fields) -> Result<Self, CriteriaError> {
-        terms(asked, &["tagname", "tag", "name"], MatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
+    pub fn read(query: &Fields) -> Result<Self, CriteriaError> {
+        terms(query, &["tagname", "tag", "name"], MatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
     }
 
     /// Whether a tag name matches.

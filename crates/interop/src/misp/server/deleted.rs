@@ -45,16 +45,16 @@ enum ChildDeletion<'a> {
 
 /// The placeholder fields for a deleted member of one of the [`DELETABLE`] lists.
 pub fn nothing_said(list: &str) -> Fields {
-    let said = match list {
+    let fields = match list {
         "Attribute" => {
             json!({ "category": "Other", "type": "comment", "value": DELETED, "comment": "", "to_ids": false })
         }
         "EventReport" => json!({ "name": DELETED, "content": "" }),
         _ => json!({ "comment": DELETED }),
     };
-    let mut said = if let serde_json::Value::Object(said) = said { said } else { Fields::new() };
-    said.insert("deleted".to_owned(), true.into());
-    said
+    let mut fields = if let serde_json::Value::Object(fields) = fields { fields } else { Fields::new() };
+    fields.insert("deleted".to_owned(), true.into());
+    fields
 }
 
 /// Whether MISP keeps a file for an attribute of this type.
@@ -78,8 +78,10 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     if !has_deleted(event) {
         return Ok(document);
     }
+
     let mut gone = BTreeSet::new();
     add_gone(event, &mut gone);
+
     let mut out = RawJsonWriter::event();
     event.fields().for_each(|(key, value)| write_field(key, value, ChildDeletion::Stays(&gone), &mut out));
     Ok(out.end_event().finish_in(document))
@@ -92,11 +94,12 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
 pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(document)?;
     let event = event_of(single(&parsed)?);
+
     let mut out = RawJsonWriter::event();
     out.text("info", DELETED);
     out.text("timestamp", &now.to_string());
-    let kept = event.fields().filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
-    kept.for_each(|(key, value)| write_field(key, value, ChildDeletion::GoesAt(now), &mut out));
+    let remaining = event.fields().filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
+    remaining.for_each(|(key, value)| write_field(key, value, ChildDeletion::GoesAt(now), &mut out));
     Ok(out.end_event().finish())
 }
 
@@ -130,33 +133,48 @@ fn write_field(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &m
     }
 }
 
-fn write_member(list: &str, member: &Value<'_>, around: ChildDeletion<'_>, out: &mut RawJsonWriter) {
-    let (content, has_copy) = match around {
-        ChildDeletion::Stays(_) if DELETABLE.contains(&list) && is_true(member.get("deleted")) => {
-            (ChildDeletion::Gone, false)
-        }
-        ChildDeletion::Stays(_) if !member.is_object() => return out.value(member.raw),
-        ChildDeletion::Stays(gone) => (around, copied_in(member).any(|uuid| gone.contains(&uuid))),
-        _ => (around, false),
+/// Writes one member of `list`, erasing its content if it or its parent is deleted.
+fn write_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
+    let ChildDeletion::Stays(deleted_uuids) = deletion else {
+        return write_deleted_member(list, member, deletion, out);
     };
-    let is_gone = !matches!(content, ChildDeletion::Stays(_));
-    let is_of_template = |key: &str| list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
-    let remains = |key: &str| !is_gone || IDENTITY.contains(&key) || is_label(key) || is_of_template(key);
+    if DELETABLE.contains(&list) && is_true(member.get("deleted")) {
+        return write_deleted_member(list, member, ChildDeletion::Gone, out);
+    }
+    if !member.is_object() {
+        return out.value(member.raw);
+    }
+
+    // A reference embeds a copy of its target, which would reveal what was deleted.
+    let refers_to_deleted = copied_in(member).any(|uuid| deleted_uuids.contains(&uuid));
     out.open('{');
-    for (key, value) in member.fields().filter(|(key, _)| remains(key)) {
-        match content {
-            ChildDeletion::GoesAt(now) if key == "timestamp" => {
-                let saved = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
-                out.text(key, &now.0.max(saved.saturating_add(1)).to_string());
-            }
-            _ if has_copy && COPIES.contains(&key) => {}
-            _ => write_field(key, value, content, out),
+    for (key, value) in member.fields() {
+        if refers_to_deleted && COPIES.contains(&key) {
+            continue;
+        }
+        write_field(key, value, deletion, out);
+    }
+    out.close('}');
+}
+
+/// Writes only the identity and labels of a deleted member of `list`, with placeholders for its content.
+fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
+    out.open('{');
+    for (key, value) in member.fields() {
+        let is_object_structure = list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
+        if key == "timestamp"
+            && let ChildDeletion::GoesAt(now) = deletion
+        {
+            // MISP ignores an element that is not newer than its copy.
+            let previous = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
+            out.text(key, &now.0.max(previous.saturating_add(1)).to_string());
+        } else if IDENTITY.contains(&key) || is_label(key) || is_object_structure {
+            write_field(key, value, deletion, out);
         }
     }
-    if is_gone {
-        for (key, value) in nothing_said(list) {
-            out.field(&key, &value.to_string());
-        }
+
+    for (key, value) in nothing_said(list) {
+        out.field(&key, &value.to_string());
     }
     out.close('}');
 }

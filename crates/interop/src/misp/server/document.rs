@@ -54,12 +54,14 @@ impl<W: Write> DocumentWriter<W> {
     pub fn finish(mut self, beside: &Fields) -> io::Result<()> {
         let mut is_first = self.lists.is_empty();
         self.out.write_all(if is_first { b"" } else { b"]" })?;
+
         let Self { mut out, lists, fields } = self;
         for (key, value) in fields.iter().filter(|(key, _)| !lists.contains(&key.as_str())) {
             out.write_all(if std::mem::take(&mut is_first) { b"" } else { b"," })?;
             write_field(&mut out, key, value)?;
         }
         out.write_all(b"}")?;
+
         for (key, value) in beside {
             out.write_all(b",")?;
             write_field(&mut out, key, value)?;

@@ -71,13 +71,13 @@ impl IndexEntry {
     }
 }
 
-fn mark(event: &mut Fields, standing: Value) {
-    let stated = [
+fn mark(event: &mut Fields, status: Value) {
+    let fields = [
         ("published", false.into()),
         ("publish_timestamp", "0".into()),
         // Anyone who can see a draft may edit it.
         ("locked", false.into()),
-        (STANDING, standing),
+        (STANDING, status),
     ];
-    event.extend(stated.map(|(key, value)| (key.to_owned(), value)));
+    event.extend(fields.map(|(key, value)| (key.to_owned(), value)));
 }

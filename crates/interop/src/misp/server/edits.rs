@@ -53,23 +53,38 @@ impl ElementAddition {
         Self::of_kind(body, list.kind(), spare, now)
     }
 
-    /// Like [`ElementAddition::read`], but also supports reports.
-    pub fn of_kind(body: &[u8], list: ElementKind, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
+    /// Reads one element or a list of them, and builds the event update that adds them.
+    ///
+    /// Unlike [`ElementAddition::read`], it also supports reports. Missing UUIDs are derived from `uuid_seed`.
+    pub fn of_kind(
+        body: &[u8],
+        list: ElementKind,
+        uuid_seed: ObjectUuid,
+        now: UnixSeconds,
+    ) -> Result<Self, ParseError> {
+        // Clients may wrap the elements, as in `{"Attribute": ..}`.
         let body = parse(body)?;
         let may_be_wrapper = list != ElementKind::Object || body.fields().count() == 1;
-        let unwrapped = body.get(list.key()).filter(|_| may_be_wrapper);
-        let body = unwrapped.unwrap_or(&body);
+        let body = match body.get(list.key()) {
+            Some(inner) if may_be_wrapper => inner,
+            _ => &body,
+        };
         let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
         if elements.is_empty() || elements.iter().any(|element| !element.is_object()) {
             return Err(not_misp("expected an element or a list of elements"));
         }
+
         let mut out = RawJsonWriter::event();
-        let mut newcomers = NewElementWriter::new(spare, now.0);
+        let mut element_writer = NewElementWriter::new(uuid_seed, now.0);
         out.key(list.key());
         out.open('[');
-        elements.iter().for_each(|element| newcomers.write(element, &mut out));
+        for element in elements {
+            element_writer.write(element, &mut out);
+        }
         out.close(']');
         let change = out.end_event().finish();
+
+        // Read the UUIDs back from the update, because the writer has filled in the missing ones.
         let written = parse(&change)?;
         let written = written.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(Value::as_slice);
         let uuids: Option<Vec<ObjectUuid>> = written.unwrap_or_default().iter().map(uuid_of).collect();
@@ -134,24 +149,28 @@ impl Element<'_> {
     /// # Errors
     /// The new fields are not a strict JSON object.
     pub fn change(&self, edit: ElementEdit<'_>) -> Result<Vec<u8>, ParseError> {
+        // An update has the shape of the event, so open each list and element on the way down to this one.
         let mut out = RawJsonWriter::event();
         for (list, uuid) in &self.path {
             out.key(list.key());
             out.open('[');
             out.open('{');
             out.text("uuid", &uuid.hyphenated());
-            let is_around = self.path.last().is_some_and(|last| *last != (*list, *uuid));
-            if is_around {
+            let is_ancestor = self.path.last().is_some_and(|last| *last != (*list, *uuid));
+            if is_ancestor {
                 // An old timestamp leaves the parent unchanged.
                 out.text("timestamp", "0");
             }
         }
+
         match edit {
             ElementEdit::Fields(body) => {
                 let fields = parse(body)?;
                 if !fields.is_object() {
                     return Err(not_misp("the change of an element is not an object"));
                 }
+
+                // Clients may wrap the fields, as in `{"Attribute": {..}}`. They cannot change the UUID.
                 let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
                 let inner = wrapper.filter(|inner| inner.is_object()).unwrap_or(&fields);
                 for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
@@ -162,6 +181,7 @@ impl Element<'_> {
             ElementEdit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
             ElementEdit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
         }
+
         for _ in &self.path {
             out.close('}');
             out.close(']');

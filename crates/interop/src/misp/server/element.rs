@@ -37,6 +37,7 @@ pub(super) fn complete_object<'m>(
 ) -> (ObjectUuid, &'m ElementLabels) {
     let (uuid, labels) = complete(object, around, markings);
     set_defaults(object, ["Attribute", "ObjectReference"].map(|list| (list, Value::Array(Vec::new()))));
+
     let number = |uuid: ObjectUuid| Value::from(around.numbering.number_of(&uuid).to_string());
     for reference in members_mut(object, "ObjectReference") {
         // The ids that a reference had at its source would name other elements here.
@@ -47,28 +48,34 @@ pub(super) fn complete_object<'m>(
     (uuid, labels)
 }
 
+/// Adds the IDs, distribution, defaults and label tags that every served attribute and object has.
+///
+/// Returns the element's UUID, which is derived from its content if it has none, and its labels.
 fn complete<'m>(
     element: &mut Fields,
-    around: &ElementContext<'_>,
+    parent: &ElementContext<'_>,
     markings: &'m EventLabels,
 ) -> (ObjectUuid, &'m ElementLabels) {
-    let own = uuid_of(element);
-    let labels = markings.element(own.as_ref());
-    let uuid = own.unwrap_or_else(|| {
+    let own_uuid = uuid_of(element);
+    let labels = markings.element(own_uuid.as_ref());
+    let uuid = own_uuid.unwrap_or_else(|| {
         let content = Value::Object(element.clone()).to_string();
-        derived_uuid(&[b"element", &around.event.0, content.as_bytes()])
+        derived_uuid(&[b"element", &parent.event.0, content.as_bytes()])
     });
-    let stated: [(&str, Value); 5] = [
+
+    // IDs and sharing groups are local to a server, so those of the source are replaced.
+    let overrides: [(&str, Value); 5] = [
         ("uuid", uuid.hyphenated().into()),
-        ("id", around.numbering.number_of(&uuid).to_string().into()),
-        ("event_id", around.event_id.to_string().into()),
-        ("distribution", labels.level_inside(around.labels).into()),
+        ("id", parent.numbering.number_of(&uuid).to_string().into()),
+        ("event_id", parent.event_id.to_string().into()),
+        ("distribution", labels.level_inside(parent.labels).into()),
         ("sharing_group_id", "0".into()),
     ];
-    element.extend(stated.map(|(key, value)| (key.to_owned(), value)));
+    element.extend(overrides.map(|(key, value)| (key.to_owned(), value)));
     element.remove("SharingGroup");
+
     let defaults: [(&str, Value); 6] = [
-        ("timestamp", around.timestamp.clone()),
+        ("timestamp", parent.timestamp.clone()),
         ("comment", "".into()),
         ("deleted", false.into()),
         ("disable_correlation", false.into()),
@@ -76,6 +83,7 @@ fn complete<'m>(
         ("last_seen", Value::Null),
     ];
     set_defaults(element, defaults);
+
     // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
     label(element, labels, Some(markings.container()));
     (uuid, labels)
@@ -103,11 +111,16 @@ const DEFAULT_PAP: &str = "PAP:AMBER";
 const PAP_PREFIX: &str = "pap:";
 const TLP_PREFIX: &str = "tlp:";
 
-/// The labels that an element with the tags `stated` neither has nor inherits.
-fn missing_labels<'l>(stated: &[&str], labels: &'l ElementLabels, event: Option<&ElementLabels>) -> Vec<&'l str> {
-    let is_inherited = |label: &String| event.map_or(label == DEFAULT_PAP, |event| event.tags.contains(label));
+/// The tags among `labels` that an element needs in addition to `own_tags`, for MISP clients to read its marking.
+///
+/// `event` holds the labels that the element inherits, and is `None` for the event itself.
+fn missing_labels<'l>(own_tags: &[&str], labels: &'l ElementLabels, event: Option<&ElementLabels>) -> Vec<&'l str> {
+    let is_inherited = |label: &String| match event {
+        Some(event) => event.tags.contains(label),
+        None => label == DEFAULT_PAP,
+    };
     let has_own = |prefix: &str| {
-        stated.iter().any(|name| has_prefix(name, prefix))
+        own_tags.iter().any(|name| has_prefix(name, prefix))
             || labels.tags.iter().any(|label| has_prefix(label, prefix) && !is_inherited(label))
     };
 
@@ -120,11 +133,12 @@ fn missing_labels<'l>(stated: &[&str], labels: &'l ElementLabels, event: Option<
     let mut missing = Vec::new();
     for label in &labels.tags {
         // TLP 1.0 called CLEAR "white".
-        let is_stated = stated.contains(&label.as_str()) || (label == "tlp:clear" && stated.contains(&"tlp:white"));
+        let is_present =
+            own_tags.contains(&label.as_str()) || (label == "tlp:clear" && own_tags.contains(&"tlp:white"));
         let is_needed = !is_inherited(label)
             || (needs_pap && has_prefix(label, PAP_PREFIX))
             || (needs_tlp && has_prefix(label, TLP_PREFIX));
-        if is_needed && !is_stated {
+        if is_needed && !is_present {
             missing.push(label.as_str());
         }
     }

@@ -17,6 +17,7 @@ impl ServedEvent {
     pub fn prepare_for_server(&mut self) {
         self.leave_out_own_notes();
         self.complete_analyst_data();
+
         let fields = &mut self.fields;
         let markings = &self.markings;
         // MISP stores a protected event only with a PGP signature of its author over the exact response, which no hub can make.
@@ -24,6 +25,7 @@ impl ServedEvent {
             fields.insert("protected".into(), false.into());
         }
         fields.insert("CryptographicKey".into(), Value::Array(Vec::new()));
+
         members_mut(fields, "Object").for_each(complete_template);
         for report in members_mut(fields, "EventReport") {
             let labels = uuid_of(report).and_then(|uuid| markings.of_other(&uuid));
@@ -31,6 +33,7 @@ impl ServedEvent {
                 labels.map_or_else(|| Distribution::Organisation.text(), |own| own.level_inside(markings.container()));
             set_defaults(report, [("distribution", level.into())]);
         }
+
         unstamp_deleted_objects(fields);
         make_portable(fields);
     }
@@ -106,32 +109,40 @@ impl GroupRestorer<'_> {
         element.extend(self.groups.get(&group).map(|description| ("SharingGroup".to_owned(), description.clone())));
     }
 
-    /// Restores the groups of the children of `outer`, whose own group is `around`.
-    fn inside(&self, outer: &mut Fields, around: Option<GroupId>) {
-        for (list, value) in outer {
-            for element in value.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
-                let uuid = uuid_of(element);
-                let labels = match list.as_str() {
-                    "Attribute" | "Object" => Some(self.markings.element(uuid.as_ref())),
-                    "EventReport" => uuid.and_then(|uuid| self.markings.of_other(&uuid)),
-                    _ => None,
-                };
-                let group = labels.and_then(|labels| self.group_of(labels));
-                let inherits =
-                    element.get("distribution").is_some_and(|stated| *stated == Distribution::Inherit.text());
-                match group {
-                    Some(_) if group == around => {
-                        drop(element.insert("distribution".into(), Distribution::Inherit.text().into()))
-                    }
-                    Some(group) => self.set(element, group),
-                    // The element is stricter than its parent's group, so it must not inherit.
-                    None if around.is_some() && inherits => {
-                        element.insert("distribution".into(), Distribution::Organisation.text().into());
-                    }
-                    None => {}
-                }
-                self.inside(element, group.or(around));
+    /// Restores the groups of all elements below `parent`.
+    fn inside(&self, parent: &mut Fields, parent_group: Option<GroupId>) {
+        for (list, value) in parent {
+            let Value::Array(members) = value else { continue };
+            for element in members.iter_mut().filter_map(Value::as_object_mut) {
+                let group = self.find_member_group(list, element);
+                self.restore_distribution(element, group, parent_group);
+                self.inside(element, group.or(parent_group));
             }
+        }
+    }
+
+    fn find_member_group(&self, list: &str, element: &Fields) -> Option<GroupId> {
+        let uuid = uuid_of(element);
+        let labels = match list {
+            "Attribute" | "Object" => self.markings.element(uuid.as_ref()),
+            "EventReport" => self.markings.of_other(&uuid?)?,
+            _ => return None,
+        };
+        self.group_of(labels)
+    }
+
+    fn restore_distribution(&self, element: &mut Fields, group: Option<GroupId>, parent_group: Option<GroupId>) {
+        let inherits = element.get("distribution").is_some_and(|level| *level == Distribution::Inherit.text());
+        match group {
+            Some(_) if group == parent_group => {
+                element.insert("distribution".into(), Distribution::Inherit.text().into());
+            }
+            Some(group) => self.set(element, group),
+            // The element is stricter than its parent's group, so it must not inherit.
+            None if parent_group.is_some() && inherits => {
+                element.insert("distribution".into(), Distribution::Organisation.text().into());
+            }
+            None => {}
         }
     }
 }

@@ -41,12 +41,15 @@ pub fn indicators(text: &str) -> impl Iterator<Item = Indicator> {
     words.filter_map(indicator).filter(move |found| seen.insert(found.value.clone()))
 }
 
-/// Parses a single word as an indicator.
+/// Parses a single word as an indicator, and guesses its MISP type and category. Returns `None` for ordinary text.
 pub(crate) fn indicator(word: &str) -> Option<Indicator> {
     let observable = Observable::read(word);
     let mut value = observable.to_string();
+
     let (type_name, alternatives, category): (_, &[&str], _) = match &observable {
         Observable::Address(_) | Observable::Network(_) => ("ip-dst", &["ip-src"], NETWORK),
+
+        // MISP writes a host with a port as `host|port`.
         Observable::Service(Host::Address(address), port) => {
             value = format!("{address}|{port}");
             ("ip-dst|port", &["ip-src|port"], NETWORK)
@@ -56,9 +59,12 @@ pub(crate) fn indicator(word: &str) -> Option<Indicator> {
             ("hostname|port", &[], NETWORK)
         }
         Observable::Domain(name) => {
+            // `invoice.pdf` has the form of a domain too, so decide by the ending, or by defanging such as `[.]`.
             let (rest, ending) = name.as_str().rsplit_once('.').filter(|(_, ending)| ending.len() > 1)?;
-            let is_known = !FILE_ENDINGS.contains(&ending) && (ending.len() == 2 || GENERIC_DOMAINS.contains(&ending));
-            if !is_known && !word.contains(['[', '{', '(']) {
+            let is_known_tld =
+                !FILE_ENDINGS.contains(&ending) && (ending.len() == 2 || GENERIC_DOMAINS.contains(&ending));
+            let is_defanged = word.contains(['[', '{', '(']);
+            if !is_known_tld && !is_defanged {
                 word.clone_into(&mut value);
                 ("filename", &[], PAYLOAD)
             } else if rest.contains('.') {
@@ -75,6 +81,8 @@ pub(crate) fn indicator(word: &str) -> Option<Indicator> {
         Observable::Vulnerability(_) => ("vulnerability", &[], "External analysis"),
         Observable::FileName(_) | Observable::Text(_) => return None,
     };
+
+    // These two types give context, and are not for detection.
     let to_ids = !["AS", "vulnerability"].contains(&type_name);
     Some(Indicator { value, original: word.to_owned(), type_name, alternatives, category, to_ids })
 }

@@ -43,25 +43,40 @@ impl Galaxies {
 
     /// Adds the galaxies that an event uses, ignoring those on deleted attributes.
     pub fn add(&mut self, event: &ServedEvent) {
-        let living = event.attributes().map(|(_, attribute)| attribute).filter(|of| !is_true(of.get("deleted")));
-        for galaxy in std::iter::once(event.fields()).chain(living).flat_map(|element| members(element, "Galaxy")) {
-            let Some(uuid) = uuid_of(galaxy).filter(|uuid| self.wanted.is_none_or(|wanted| wanted.is_of(uuid))) else {
-                continue;
-            };
-            let known = self.by_uuid.entry(uuid).or_insert_with(|| {
-                let fields = apart(event, galaxy, &uuid, &[CLUSTERS]);
-                self.len += json!(fields).to_string().len();
-                Galaxy { fields, clusters: BTreeMap::new() }
-            });
-            for cluster in members(galaxy, CLUSTERS).filter(|_| self.wanted.is_some()) {
-                let Some(cluster_uuid) = uuid_of(cluster) else { continue };
-                known.clusters.entry(cluster_uuid).or_insert_with(|| {
-                    let mut fields = apart(event, cluster, &cluster_uuid, &[]);
-                    fields.insert("galaxy_id".into(), number_of(&uuid).to_string().into());
-                    self.len += json!(fields).to_string().len();
-                    fields
-                });
+        let attributes = event.attributes().map(|(_, attribute)| attribute);
+        let live_attributes = attributes.filter(|attribute| !is_true(attribute.get("deleted")));
+        for element in std::iter::once(event.fields()).chain(live_attributes) {
+            for galaxy in members(element, "Galaxy") {
+                self.add_galaxy(event, galaxy);
             }
+        }
+    }
+
+    /// Records a galaxy that `event` embeds, and counts its size. The first copy of each galaxy and cluster is kept.
+    fn add_galaxy(&mut self, event: &ServedEvent, galaxy: &Fields) {
+        let Some(uuid) = uuid_of(galaxy) else { return };
+        if self.wanted.is_some_and(|wanted| !wanted.is_of(&uuid)) {
+            return;
+        }
+
+        let known = self.by_uuid.entry(uuid).or_insert_with(|| {
+            let fields = apart(event, galaxy, &uuid, &[CLUSTERS]);
+            self.len += json!(fields).to_string().len();
+            Galaxy { fields, clusters: BTreeMap::new() }
+        });
+
+        // Clusters are listed only when a single galaxy is requested.
+        if self.wanted.is_none() {
+            return;
+        }
+        for cluster in members(galaxy, CLUSTERS) {
+            let Some(cluster_uuid) = uuid_of(cluster) else { continue };
+            known.clusters.entry(cluster_uuid).or_insert_with(|| {
+                let mut fields = apart(event, cluster, &cluster_uuid, &[]);
+                fields.insert("galaxy_id".into(), number_of(&uuid).to_string().into());
+                self.len += json!(fields).to_string().len();
+                fields
+            });
         }
     }
 
@@ -86,9 +101,9 @@ impl Galaxies {
 }
 
 /// Copies an element for use outside its event, adding its numeric ID and its inherited labels.
-pub(super) fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, without: &[&str]) -> Fields {
-    let kept = element.iter().filter(|(key, _)| !without.contains(&key.as_str()));
-    let mut fields: Fields = kept.map(|(key, value)| (key.clone(), value.clone())).collect();
+pub(super) fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, omitted_keys: &[&str]) -> Fields {
+    let remaining = element.iter().filter(|(key, _)| !omitted_keys.contains(&key.as_str()));
+    let mut fields: Fields = remaining.map(|(key, value)| (key.clone(), value.clone())).collect();
     fields.insert("id".into(), number_of(uuid).to_string().into());
     label(&mut fields, event.markings.of_other(uuid).unwrap_or(event.markings.container()), None);
     fields

@@ -74,13 +74,16 @@ impl EventHistory {
     /// Tags are removed later only if the version `was_fetched` by this reader: a MISP that stores an event for the first time attaches
     /// even the tags that are marked as deleted.
     pub fn add(&mut self, version: ObjectVersion, was_fetched: bool, portions: impl Iterator<Item = ServedEvent>) {
-        (self.versions, self.version) = (self.versions + 1, version.0);
+        self.versions += 1;
+        self.version = version.0;
+
         for portion in portions {
             let level = level_of(&portion.fields);
             if self.level.is_some() && self.level != level {
                 self.restricted_in = Some(version.0);
             }
             self.level = level;
+
             if was_fetched {
                 remember_tags(&portion.fields, &mut self.event_tags, &mut self.names);
             }
@@ -94,27 +97,37 @@ impl EventHistory {
     /// Adds a withdrawn version, of which only the outline remains. MISP fills in a known object from its own copy.
     pub fn add_outline(&mut self, version: ObjectVersion, outline: &EventOutline) {
         self.versions += 1;
+
+        // In an outline, the inner elements of an object follow that object directly.
         let mut object = None;
         for OutlineElement { uuid, list, is_inner, has_file, timestamp } in outline.elements() {
-            let parent = object.filter(|_| is_inner);
+            let parent = if is_inner { object } else { None };
             object = parent.or(Some(uuid));
-            let before = self.elements.get(&uuid);
+
+            // MISP ignores an element whose timestamp has not advanced.
+            let earlier = self.elements.get(&uuid);
+            let timestamp = match earlier {
+                Some(earlier) => timestamp.max(earlier.timestamp.saturating_add(1)),
+                None => timestamp,
+            };
+
             let element = ElementHistory {
                 list,
                 parent,
-                timestamp: before.map_or(timestamp, |before| timestamp.max(before.timestamp.saturating_add(1))),
+                timestamp,
                 // A dummy hash, so that any content in a later version counts as a change.
                 content: Some(0),
                 seen_in: self.versions,
                 changed_in: version.0,
                 level: None,
-                has_file: has_file || before.is_some_and(|before| before.has_file),
-                was_deleted: before.is_some_and(|before| before.was_deleted),
+                has_file: has_file || earlier.is_some_and(|earlier| earlier.has_file),
+                was_deleted: earlier.is_some_and(|earlier| earlier.was_deleted),
                 tags: Vec::new(),
                 template: None,
             };
             self.elements.insert(uuid, element);
         }
+
         self.note_removals(version);
     }
 
@@ -123,7 +136,9 @@ impl EventHistory {
         for (uuid, element) in self.elements.iter_mut().filter(|(_, element)| element.seen_in < self.versions) {
             if element.content.take().is_some() {
                 element.timestamp = version.0.max(element.timestamp.saturating_add(1));
-                (element.was_deleted, element.changed_in) = (true, version.0);
+
+                element.was_deleted = true;
+                element.changed_in = version.0;
                 self.restricted_in = Some(version.0);
             }
             self.removed.entry(element.parent).or_default().insert(*uuid);
@@ -160,7 +175,10 @@ impl EventHistory {
         self.write_with(portions, &Fields::new(), out)
     }
 
-    /// Like [`Self::write`], but adds the fields in `beside` next to the `Event` wrapper.
+    /// Writes the last version of the event, with a tombstone for each element that earlier versions had and it
+    /// lacks.
+    ///
+    /// Unlike [`Self::write`], it adds the fields in `beside` next to the `Event` wrapper.
     pub fn write_with(
         &self,
         portions: impl Iterator<Item = io::Result<ServedEvent>>,
@@ -168,64 +186,79 @@ impl EventHistory {
         out: impl Write,
     ) -> io::Result<()> {
         let mut document = DocumentWriter::new(out)?;
-        // Each list is written once, in this order; its tombstones come first.
-        let mut unwritten = CONTENT.iter().enumerate().peekable();
+
+        // Elements arrive list by list, in the order of `CONTENT`, and a list cannot be reopened. So the tombstones of
+        // a list are written just before the first element of that list or of a later one.
+        let mut pending_lists = CONTENT.iter().enumerate().peekable();
         for portion in portions {
             let mut portion = portion?;
             remove_tags(&mut portion.fields, &self.event_tags);
+
             for (position, list) in CONTENT.into_iter().enumerate() {
-                let elements = portion.fields.get_mut(list).and_then(Value::as_array_mut).map(std::mem::take);
-                for mut element in elements.into_iter().flatten() {
-                    while let Some((_, list)) = unwritten.next_if(|(next, _)| *next <= position) {
-                        self.write_tombstones(list, &mut document)?;
+                let Some(Value::Array(elements)) = portion.fields.get_mut(list) else { continue };
+                for mut element in std::mem::take(elements) {
+                    while let Some((_, pending)) = pending_lists.next_if(|(next, _)| *next <= position) {
+                        self.write_tombstones(pending, &mut document)?;
                     }
-                    element.as_object_mut().into_iter().for_each(|element| self.update(element));
+                    if let Value::Object(fields) = &mut element {
+                        self.update(fields);
+                    }
                     document.add_member(list, &element)?;
                 }
             }
+
+            // Only the event-level fields are left in the portion.
             document.add(portion)?;
         }
-        unwritten.try_for_each(|(_, list)| self.write_tombstones(list, &mut document))?;
+
+        for (_, pending) in pending_lists {
+            self.write_tombstones(pending, &mut document)?;
+        }
         document.finish(beside)
     }
 
+    /// Records an element of the version that is being added, and how it differs from the previous version.
     fn add_element(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
         let Some(uuid) = uuid_of(fields) else { return };
-        let mut hasher = DefaultHasher::new();
-        fields.hash(&mut hasher);
-        let content = Some(hasher.finish());
-        let stated = timestamp_of(fields);
+        let content = Some(hash_content(fields));
+        let timestamp = timestamp_of(fields);
+        let level = level_of(fields);
+        let is_deleted = is_true(fields.get("deleted"));
         let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory {
             list,
             parent,
-            timestamp: stated,
+            timestamp,
             content,
-            level: level_of(fields),
+            level,
             ..ElementHistory::default()
         });
-        if element.content != content {
-            element.timestamp = stated.max(element.timestamp.saturating_add(1));
+
+        // MISP ignores a change unless the timestamp advances.
+        let has_changed = element.content != content;
+        if has_changed {
+            element.timestamp = timestamp.max(element.timestamp.saturating_add(1));
             element.changed_in = self.version;
-            if is_true(fields.get("deleted")) {
-                self.restricted_in = Some(self.version);
-            }
         }
-        if std::mem::replace(&mut element.level, level_of(fields)) != element.level {
+        if (has_changed && is_deleted) || element.level != level {
             self.restricted_in = Some(self.version);
         }
+
+        element.content = content;
+        element.level = level;
+        element.seen_in = self.versions;
         element.has_file |= has_file(&plain(fields.get("type")));
-        (element.content, element.seen_in) = (content, self.versions);
-        element.was_deleted |= is_true(fields.get("deleted"));
+        element.was_deleted |= is_deleted;
+
         if was_fetched && list == "Attribute" {
             remember_tags(fields, &mut element.tags, &mut self.names);
         }
+
         if list == "Object" {
-            // Omit the description, which is free text.
-            let keys = TEMPLATE.into_iter().filter(|key| *key != "description");
-            let template = keys.filter_map(|key| Some((key.to_owned(), fields.get(key)?.clone())));
-            element.template = Some(Box::new(template.collect()));
-            for list in IN_OBJECT {
-                members(fields, list).for_each(|inner| self.add_element(list, Some(uuid), inner, was_fetched));
+            element.template = Some(Box::new(copy_template_fields(fields)));
+            for inner_list in IN_OBJECT {
+                for inner in members(fields, inner_list) {
+                    self.add_element(inner_list, Some(uuid), inner, was_fetched);
+                }
             }
         }
     }
@@ -243,6 +276,7 @@ impl EventHistory {
         if element.has_file && is_true(fields.get("deleted")) && plain(fields.get("value")) == DELETED {
             empty_file(fields);
         }
+
         if element.list != "Object" {
             return;
         }
@@ -275,6 +309,18 @@ impl EventHistory {
         self.add_removals(uuid, element, &mut fields);
         fields.into()
     }
+}
+
+fn hash_content(element: &Fields) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    element.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The template fields for an object's tombstone. The description is omitted, because it is free text.
+fn copy_template_fields(object: &Fields) -> Fields {
+    let keys = TEMPLATE.into_iter().filter(|key| *key != "description");
+    keys.filter_map(|key| Some((key.to_owned(), object.get(key)?.clone()))).collect()
 }
 
 fn level_of(element: &Fields) -> Option<u8> {

@@ -37,8 +37,10 @@ impl IndexEntry {
         let nobody = Organisation { uuid: ObjectUuid([u8::MAX; 16]), name: String::new() };
         let context = ServerContext { host: &nobody, creator: &nobody, published: UnixSeconds(0) };
         let Self { event, attribute_tags, others } = EventPortions::new(view, context)?.index_entry()?;
+
         let is_stored = |key: &str| !OF_SERVER.contains(&key) && (key != "Orgc" || is_true(event.get("locked")));
-        let fields = FIELDS.map(|key| event.get(key).filter(|_| is_stored(key)).map(Value::to_string));
+        let fields = FIELDS.map(|key| if is_stored(key) { event.get(key).map(Value::to_string) } else { None });
+
         let mut parts = vec![IndexPart::Fields(fields.into())];
         parts.extend(attribute_tags.into_iter().map(|(tag, uses)| IndexPart::AttributeTag(tag, uses)));
         parts.extend(others.into_iter().map(|(kind, uuid)| IndexPart::Element(kind.key().to_owned(), uuid)));
@@ -63,18 +65,25 @@ impl IndexEntry {
     }
 }
 
+/// Rebuilds the event fields of an index entry, adding those that depend on the server. `None` if they are invalid.
+///
+/// `stored` holds the JSON text of each field, in the order of [`FIELDS`].
 fn served_fields(stored: &[Option<String>], uuid: &ObjectUuid, id: u64, context: ServerContext<'_>) -> Option<Fields> {
-    let stored = || FIELDS.into_iter().zip(stored.iter().map(Option::as_deref));
+    let stored_fields = FIELDS.into_iter().zip(stored.iter().map(Option::as_deref));
+
+    // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
     let mut host = organisation(context.host);
-    let mut creator: Fields = match stored().find(|(key, _)| *key == "Orgc")?.1 {
+    let (_, stored_creator) = stored_fields.clone().find(|(key, _)| *key == "Orgc")?;
+    let mut creator: Fields = match stored_creator {
         Some(text) => serde_json::from_str(text).ok()?,
         None => organisation(context.creator),
     };
     let is_foreign = creator.get("uuid") != host.get("uuid");
     host.insert("local".into(), true.into());
     creator.insert("local".into(), (!is_foreign).into());
+
     let mut fields = Fields::with_capacity(FIELDS.len());
-    for (key, text) in stored() {
+    for (key, text) in stored_fields {
         let value: Value = match (key, text) {
             ("id", _) => id.to_string().into(),
             ("uuid", _) => uuid.hyphenated().into(),

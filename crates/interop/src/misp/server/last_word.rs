@@ -29,12 +29,14 @@ impl ServedEvent {
     /// Adds a comment attribute to a [fully deleted](Self::is_over) event. MISP rejects an event without live content, and would
     /// keep its old copy.
     pub fn add_last_word(&mut self) {
+        // A derived UUID, so that every pull yields the same attribute.
         let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
         let timestamp = text(&self.fields, "timestamp");
+
         // The text must stay true if the event gets new content, because servers keep attributes that a later version omits.
-        let words =
+        let notice =
             format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));
-        let word = json!({
+        let attribute = json!({
             "id": number_of(&uuid).to_string(),
             "event_id": self.numbering.number_of(&self.uuid).to_string(),
             "object_id": "0",
@@ -42,7 +44,7 @@ impl ServedEvent {
             "uuid": uuid.hyphenated(),
             "type": "comment",
             "category": "Other",
-            "value": words,
+            "value": notice,
             "comment": "",
             "to_ids": false,
             "timestamp": timestamp,
@@ -53,8 +55,9 @@ impl ServedEvent {
             "first_seen": null,
             "last_seen": null,
         });
+
         if let Some(attributes) = self.fields.get_mut("Attribute").and_then(Value::as_array_mut) {
-            attributes.push(word);
+            attributes.push(attribute);
         }
     }
 

@@ -21,13 +21,16 @@ pub(super) fn limit(fields: &mut Fields, markings: &EventLabels) {
     }
 }
 
+/// Replaces the distribution of a report, note or cluster with the level that its marking allows.
 fn limit_one(element: &mut Fields, markings: &EventLabels) {
     let labels = uuid_of(element).and_then(|uuid| markings.of_other(&uuid));
+
     // Without a level MISP would apply its own default.
     let is_stricter = || labels.is_some_and(|labels| labels.level() < markings.container().level());
     if !element.contains_key("distribution") && !is_stricter() {
         return;
     }
+
     let inherits = plain(element.get("distribution")) == Distribution::Inherit.text();
     let level = match labels {
         // Not every kind of element supports "inherit", so keep it only where the author used it.
@@ -36,6 +39,7 @@ fn limit_one(element: &mut Fields, markings: &EventLabels) {
         // The marking is unknown, so use the strictest level.
         None => Distribution::Organisation.text(),
     };
+
     element.insert("distribution".into(), level.into());
     element.remove("SharingGroup");
     if let Some(group) = element.get_mut("sharing_group_id") {

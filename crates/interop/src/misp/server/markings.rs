@@ -62,39 +62,53 @@ pub(super) struct EventLabels {
     pub(super) nameless: ElementLabels,
     pub(super) written: Vec<ElementLabels>,
     by_uuid: HashMap<ObjectUuid, usize>,
-    /// Indices into `written` for reports, notes and other elements with a UUID.
+    /// Indices into `distinct` for reports, notes and other elements with a UUID.
     others: HashMap<ObjectUuid, usize>,
 }
 
 impl EventLabels {
+    /// Works out the MISP labels of an event and of each of its elements from the markings of its units.
+    ///
     /// `strictest` is used as the event's marking if the units have no container.
     pub(super) fn of(units: &Units, strictest: &Marking) -> Self {
         let container = units.iter().find(|unit| unit.kind == UnitKind::Container);
         let container = container.as_ref().map_or(strictest, |unit| &unit.marking);
+
+        // No element is less restricted than its event. Elements without a UUID cannot be told apart, and share one
+        // marking.
         let mut elements = HashMap::<ObjectUuid, Marking>::new();
         let mut others = HashMap::new();
         let mut nameless = container.clone();
         for unit in units.iter() {
-            let merged = match (unit.kind, unit.uuid) {
-                (UnitKind::Attribute | UnitKind::Object, Some(_)) => &mut elements,
-                (UnitKind::Attribute | UnitKind::Object, None) => {
-                    nameless = nameless.merge(&unit.marking);
-                    continue;
+            match (unit.kind, unit.uuid) {
+                (UnitKind::Attribute | UnitKind::Object, Some(uuid)) => {
+                    merge_marking(&mut elements, uuid, &unit.marking, container)
                 }
-                (UnitKind::Other, Some(_)) => &mut others,
-                _ => continue,
-            };
-            // Elements with the same UUID get the stricter marking.
-            merged.extend(unit.uuid.map(|uuid| (uuid, unit.marking.merge(merged.get(&uuid).unwrap_or(container)))));
+                (UnitKind::Attribute | UnitKind::Object, None) => nameless = nameless.merge(&unit.marking),
+                (UnitKind::Other, Some(uuid)) => merge_marking(&mut others, uuid, &unit.marking, container),
+                _ => {}
+            }
         }
+
+        // MISP cannot label a title, comment or tag separately, so a restricted one restricts its whole element.
         let event = restrict_by_parts(units, container, &mut elements, &mut others, &mut nameless);
-        let mut places = BTreeMap::new();
-        places.extend(elements.values().chain(others.values()).map(|marking| (marking, 0)));
-        places.values_mut().zip(0..).for_each(|(place, number)| *place = number);
-        let written = places.keys().map(|marking| ElementLabels::of(marking)).collect();
-        let [by_uuid, others] = [&elements, &others]
-            .map(|marked| marked.iter().filter_map(|(uuid, marking)| Some((*uuid, *places.get(marking)?))).collect());
-        Self { container: ElementLabels::of(&event), nameless: ElementLabels::of(&nameless), written, by_uuid, others }
+
+        // Most elements have one of a few markings, so convert each marking once and refer to it by index.
+        let mut indices = BTreeMap::new();
+        for marking in elements.values().chain(others.values()) {
+            indices.insert(marking, 0);
+        }
+        for (position, index) in indices.values_mut().enumerate() {
+            *index = position;
+        }
+
+        Self {
+            container: ElementLabels::of(&event),
+            nameless: ElementLabels::of(&nameless),
+            written: indices.keys().map(|marking| ElementLabels::of(marking)).collect(),
+            by_uuid: map_to_indices(&elements, &indices),
+            others: map_to_indices(&others, &indices),
+        }
     }
 
     pub(super) fn container(&self) -> &ElementLabels {
@@ -109,4 +123,17 @@ impl EventLabels {
     pub(super) fn element(&self, uuid: Option<&ObjectUuid>) -> &ElementLabels {
         uuid.and_then(|uuid| self.written.get(*self.by_uuid.get(uuid)?)).unwrap_or(&self.nameless)
     }
+}
+
+/// Records an element's marking, merged with that of an earlier element with the same UUID, or else with the event's.
+fn merge_marking(markings: &mut HashMap<ObjectUuid, Marking>, uuid: ObjectUuid, marking: &Marking, event: &Marking) {
+    let merged = marking.merge(markings.get(&uuid).unwrap_or(event));
+    markings.insert(uuid, merged);
+}
+
+fn map_to_indices(
+    markings: &HashMap<ObjectUuid, Marking>,
+    indices: &BTreeMap<&Marking, usize>,
+) -> HashMap<ObjectUuid, usize> {
+    markings.iter().filter_map(|(uuid, marking)| Some((*uuid, *indices.get(marking)?))).collect()
 }

@@ -6,22 +6,21 @@
 //! client's field therefore counts as a change only if it differs from what was served. Everything that a server sends counts.
 
 mod change;
+mod members;
 mod unseen;
-
-use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value as Json;
 use thiserror::Error;
 
 use change::{SenderView, changed_tags, is_change};
+use members::{IncomingMembers, ServedMembers};
 
+use super::ServedEvent;
 use super::newcomers::{NewElementWriter, holds_elements};
 use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse};
 use super::tokens::RawJsonWriter;
-use super::values::{time_of, uuid_of};
-use super::{Fields, ServedEvent, members};
+use super::values::time_of;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse, parse_large};
 use crate::misp::labels::{TAG_KEYS, is_true};
@@ -51,6 +50,21 @@ pub struct MergeContext {
     pub spare: ObjectUuid,
 }
 
+impl MergeContext {
+    /// The version of the merged event. `sent_time` is the update's own timestamp.
+    fn choose_version(&self, sender: UpdateSender<'_>, sent_time: Option<u64>) -> u64 {
+        let time = match (sender, sent_time) {
+            // Use the server's timestamp, because its next push is compared with this version.
+            (UpdateSender::Server(_), Some(sent_time)) => sent_time.min(self.now.0),
+            _ => self.now.0,
+        };
+        match self.after {
+            Some(newest) => time.max(newest.0.saturating_add(1)),
+            None => time,
+        }
+    }
+}
+
 /// The result of merging an update into an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergedEvent {
@@ -72,9 +86,9 @@ pub fn merge(
     document: &[u8],
     change: &[u8],
     sender: UpdateSender<'_>,
-    stamp: MergeContext,
+    context: MergeContext,
 ) -> Result<MergedEvent, MergeError> {
-    let (merged, out) = merge_into_tokens(document, change, sender, None, stamp)?;
+    let (merged, out) = merge_into_tokens(document, change, sender, None, context)?;
     Ok(MergedEvent { document: out.finish(), ..merged })
 }
 
@@ -84,46 +98,47 @@ pub fn merge_packed(
     change: Vec<u8>,
     shown: &PackedServedEvent,
     is_push: bool,
-    stamp: MergeContext,
+    context: MergeContext,
 ) -> Result<MergedEvent, MergeError> {
     let sender = if is_push { UpdateSender::Server(shown.outline()) } else { UpdateSender::Client(shown.outline()) };
     let (merged, out) =
-        merge_into_tokens(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), stamp)?;
+        merge_into_tokens(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), context)?;
     Ok(MergedEvent { document: out.finish_in(change), ..merged })
 }
 
-/// Returns the unfinished document separately, leaving `MergedEvent::document` empty.
+/// Merges `change` into the stored event `document`, unless the change is not newer.
+///
+/// The merged text is returned in the writer, so that the caller can choose its buffer. `MergedEvent::document` is
+/// empty.
 fn merge_into_tokens(
     document: &[u8],
     change: &[u8],
     sender: UpdateSender<'_>,
     packed: Option<PackedMembers<'_>>,
-    stamp: MergeContext,
+    context: MergeContext,
 ) -> Result<(MergedEvent, RawJsonWriter), MergeError> {
     let document = parse(document).map_err(ParseError::from)?;
     let change = parse_large(change).map_err(ParseError::from)?;
     let old = event_of(&document)?;
     let new = &with_short_lists(event_of(&change)?);
-    let sent = time_of(new);
-    if sent.is_some_and(|sent| sent <= time_of(old).unwrap_or(0)) {
+
+    let sent_time = time_of(new);
+    if sent_time.is_some_and(|sent_time| sent_time <= time_of(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);
     }
+
     let (UpdateSender::Server(event) | UpdateSender::Client(event)) = sender;
     let shown = SenderView { fields: event.fields(), is_to_server: matches!(sender, UpdateSender::Server(_)) };
-    let now = match sender {
-        // Use the server's timestamp, because its next push is compared with this version.
-        UpdateSender::Server(_) => sent.map_or(stamp.now.0, |sent| sent.min(stamp.now.0)),
-        UpdateSender::Client(_) => stamp.now.0,
-    };
-    let version = stamp.after.map_or(now, |after| now.max(after.0.saturating_add(1)));
-    let newcomers = NewElementWriter::new(stamp.spare, stamp.now.0);
-    let mut merge = EventMerger { now: stamp.now.0, newcomers, out: RawJsonWriter::event() };
-    merge.fields(ElementVersions { old, new, shown }, Some(version), packed);
+    let version = context.choose_version(sender, sent_time);
+    let newcomers = NewElementWriter::new(context.spare, context.now.0);
+    let mut merger = EventMerger { now: context.now.0, newcomers, out: RawJsonWriter::event() };
+    merger.fields(ElementVersions { old, new, shown }, Some(version), packed);
+
     let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
     let title = title.and_then(Value::text).unwrap_or_default().into_owned();
     let is_published = is_true(new.get("published"));
     let merged = MergedEvent { version: ObjectVersion(version), title, is_published, document: Vec::new() };
-    Ok((merged, merge.out.end_event()))
+    Ok((merged, merger.out.end_event()))
 }
 
 /// Parses all of an event's fields, except long lists of attributes and objects.
@@ -173,39 +188,55 @@ struct EventMerger {
 }
 
 impl EventMerger {
-    /// Merges an element's fields. If `time` is `None`, only its child elements are updated.
-    fn fields(&mut self, pair: ElementVersions<'_, '_>, time: Option<u64>, packed: Option<PackedMembers<'_>>) {
-        let ElementVersions { old, new, shown } = pair;
-        if let Some(time) = time.filter(|_| old.get("timestamp").is_none()) {
+    /// Writes the fields of a stored element, merged with those of its update.
+    ///
+    /// `new_time` is the element's new timestamp. If it is `None`, the update is stale, and only child elements are
+    /// updated.
+    fn fields(&mut self, versions: ElementVersions<'_, '_>, new_time: Option<u64>, packed: Option<PackedMembers<'_>>) {
+        let ElementVersions { old, new, shown } = versions;
+        let is_updated = new_time.is_some();
+        if let Some(time) = new_time
+            && old.get("timestamp").is_none()
+        {
             self.out.text("timestamp", &time.to_string());
         }
+
+        // Stored fields keep their order, or an unchanged element would differ from the last version and be shared again.
         for (key, value) in old.fields() {
-            // Fields keep their order, or an unchanged element would differ from the last version and be shared again.
-            if let Some(time) = time.filter(|_| key == "timestamp") {
-                self.out.text(key, &time.to_string());
-                continue;
-            }
             let change = new.get(key);
+
+            // MISP omits empty lists, so drop the stored list if a server did not send it.
+            let is_omitted_by_server = shown.is_to_server && change.is_none();
             let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
-            if shown.is_to_server && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
-                // MISP omits empty lists, so drop the stored list if a server did not send it.
+            if is_omitted_by_server && (holds_elements(key) || (is_label && is_updated)) {
                 continue;
             }
-            if holds_elements(key) {
+
+            if key == "timestamp"
+                && let Some(time) = new_time
+            {
+                self.out.text(key, &time.to_string());
+            } else if holds_elements(key) {
                 self.elements(key, Some(value), change, shown, packed);
-            } else if TAG_KEYS.contains(&key) {
-                self.tags(key, Some(value), change.filter(|_| time.is_some()), shown);
+            } else if is_updated && TAG_KEYS.contains(&key) {
+                self.tags(key, Some(value), change, shown);
+            } else if is_updated
+                && let Some(change) = change
+                && is_change(key, change, shown)
+            {
+                self.out.field(key, change.raw);
             } else {
-                let change = change.filter(|change| time.is_some() && is_change(key, change, shown));
-                self.out.field(key, change.unwrap_or(value).raw);
+                self.out.field(key, value.raw);
             }
         }
+
+        // Then come the fields that only the update has.
         for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none()) {
             if holds_elements(key) {
                 self.elements(key, None, Some(value), shown, packed);
-            } else if time.is_some() && key == "Tag" {
+            } else if is_updated && key == "Tag" {
                 self.tags(key, None, Some(value), shown);
-            } else if time.is_some() && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
+            } else if is_updated && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
                 self.out.field(key, value.raw);
             }
         }
@@ -220,66 +251,63 @@ impl EventMerger {
         shown: SenderView<'_>,
         packed: Option<PackedMembers<'_>>,
     ) {
-        let new = new.filter(|new| new.is_array());
-        let (Some(new), true) = (new, old.is_none_or(|old| old.as_slice().is_some())) else {
-            return self.unchanged(key, old, packed);
+        let can_merge_into_old = old.is_none_or(|old| old.as_slice().is_some());
+        let mut incoming = match new {
+            Some(new) if new.is_array() && can_merge_into_old => IncomingMembers::from_list(new),
+            _ => return self.unchanged(key, old, packed),
         };
-        // Keep the raw text, because a long list needs many times more memory when parsed.
-        let sent: Vec<(Option<ObjectUuid>, &str)> = new.members().map(|one| (uuid_of(&one), one.raw)).collect();
-        let mut by_uuid: HashMap<ObjectUuid, &str> = HashMap::with_capacity(sent.len());
-        let mut newcomers = Vec::new();
-        for (uuid, text) in sent.iter().copied() {
-            match uuid {
-                Some(uuid) => drop(by_uuid.entry(uuid).or_insert(text)),
-                None => newcomers.push(text),
-            }
-        }
-        let seen = members(shown.fields, key).filter_map(|one| Some((one.get("uuid")?.as_str()?, one)));
-        let seen: HashMap<&str, &Fields> = seen.collect();
-        let is_shown = |uuid: &ObjectUuid| {
-            seen.contains_key(uuid.hyphenated().as_str()) || packed.is_some_and(|it| it.shown.has_member(key, uuid))
-        };
-        let as_shown = |uuid: &ObjectUuid| {
-            let later = packed.and_then(|it| it.shown.member(key, uuid)).map(Cow::Owned);
-            later.or_else(|| seen.get(uuid.hyphenated().as_str()).copied().map(Cow::Borrowed))
-        };
-        if old.is_none() && newcomers.is_empty() && by_uuid.keys().all(is_shown) {
+
+        let served = ServedMembers::new(shown.fields, key, packed.map(|packed| packed.shown));
+        if old.is_none() && incoming.were_all_served(&served) {
             // The list was added when the event was served, so do not store it.
             return;
         }
+
         self.out.key(key);
         self.out.open('[');
-        let mut merge_one = |element: &Value<'_>| {
-            let change = uuid_of(element).and_then(|uuid| Some((uuid, reparse(by_uuid.remove(&uuid)?))));
-            let Some((uuid, change)) = change else {
-                if !shown.is_to_server {
-                    self.out.value(element.raw);
-                }
-                return;
-            };
-            match as_shown(&uuid) {
-                Some(fields) => self.element(ElementVersions {
-                    old: element,
-                    new: &change,
-                    shown: SenderView { fields: &fields, ..shown },
-                }),
-                // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
-                None if shown.is_to_server && time_of(&change) > time_of(element) => {
-                    self.newcomers.write(&change, &mut self.out);
-                }
-                None => self.unseen(element, &change),
-            }
-        };
-        old.and_then(Value::as_slice).into_iter().flatten().for_each(&mut merge_one);
-        if let Some(packed) = packed {
-            packed.stored.each_member(key, &mut |text| merge_one(&reparse(text)));
+
+        // A large event keeps its stored members in `packed` instead of `old`.
+        for stored in old.and_then(Value::as_slice).unwrap_or_default() {
+            self.merge_member(stored, &mut incoming, &served, shown);
         }
-        // A served element that matches no stored one had a derived UUID, so it cannot be updated. Duplicate UUIDs are added once.
-        let mut added = BTreeSet::new();
-        let mut is_new = |uuid: ObjectUuid| by_uuid.contains_key(&uuid) && !is_shown(&uuid) && added.insert(uuid);
-        newcomers.extend(sent.into_iter().filter(|(uuid, _)| uuid.is_some_and(&mut is_new)).map(|(_, text)| text));
-        newcomers.into_iter().for_each(|text| self.newcomers.write(&reparse(text), &mut self.out));
+        if let Some(packed) = packed {
+            packed
+                .stored
+                .each_member(key, &mut |text| self.merge_member(&reparse(text), &mut incoming, &served, shown));
+        }
+
+        for text in incoming.into_new_members(&served) {
+            self.newcomers.write(&reparse(text), &mut self.out);
+        }
         self.out.close(']');
+    }
+
+    /// Writes one `stored` member of a list, merged with its update if `incoming` has one.
+    fn merge_member(
+        &mut self,
+        stored: &Value<'_>,
+        incoming: &mut IncomingMembers<'_>,
+        served: &ServedMembers<'_>,
+        parent: SenderView<'_>,
+    ) {
+        let Some((uuid, change)) = incoming.take_update_for(stored) else {
+            // A server sends the whole list, so what it omits is removed. What a client omits is kept.
+            if !parent.is_to_server {
+                self.out.value(stored.raw);
+            }
+            return;
+        };
+
+        if let Some(fields) = served.get(&uuid) {
+            let shown = SenderView { fields: &fields, ..parent };
+            self.element(ElementVersions { old: stored, new: &change, shown });
+        } else if parent.is_to_server && time_of(&change) > time_of(stored) {
+            // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
+            self.newcomers.write(&change, &mut self.out);
+        } else {
+            // The element is hidden from the sender, who can replace its content but not relax its labels.
+            self.unseen(stored, &change);
+        }
     }
 
     fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<PackedMembers<'_>>) {
@@ -293,8 +321,8 @@ impl EventMerger {
         self.out.close(']');
     }
 
-    fn element(&mut self, pair: ElementVersions<'_, '_>) {
-        let ElementVersions { old, new, shown } = pair;
+    fn element(&mut self, versions: ElementVersions<'_, '_>) {
+        let ElementVersions { old, new, shown } = versions;
         let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
         let known = time_of(old).max(shown_time).unwrap_or(0);
         let time = match time_of(new) {
@@ -304,11 +332,13 @@ impl EventMerger {
             // MISP servers accept a changed element only if its timestamp is newer.
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
         };
+
         if time.is_none() && !new.fields().any(|(key, _)| holds_elements(key)) {
             return self.out.value(old.raw);
         }
+
         self.out.open('{');
-        self.fields(pair, time, None);
+        self.fields(versions, time, None);
         self.out.close('}');
     }
 
@@ -322,6 +352,7 @@ impl EventMerger {
         if let Some(whole) = whole {
             return self.out.field(key, whole.raw);
         }
+
         let [old_tags, sent] = [old, new].map(|tags| tags.and_then(Value::as_slice).unwrap_or_default());
         let tags = changed_tags(key, old_tags, sent, shown.fields);
         // An empty list was added when the event was served, so do not store it.

@@ -148,6 +148,7 @@ impl ServedEvent {
         let fields = event_fields(document)?;
         let mut groups = served_event::GroupDescriptions::new();
         for_server::collect_groups(&fields, &mut groups);
+
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete(context, share.version, &markings);
         event.complete_elements(&markings);
@@ -211,7 +212,9 @@ impl ServedEvent {
         set_defaults(&mut self.fields, ["RelatedEvent", "CryptographicKey"].map(|list| (list, json!([]))));
     }
 
+    /// Sets the event-level fields that a MISP server would set, and fills in those that clients expect.
     fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
+        // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
         let mut host = organisation(context.host);
         let fields = &mut self.fields;
         let mut creator = match fields.remove("Orgc") {
@@ -221,12 +224,14 @@ impl ServedEvent {
         let is_foreign = creator.get("uuid") != host.get("uuid");
         host.insert("local".into(), true.into());
         creator.insert("local".into(), (!is_foreign).into());
-        let number = |organisation: &Fields| organisation.get("id").cloned().unwrap_or_default();
-        let stated = [
+
+        // These fields describe the event on this server, so they replace whatever the publisher wrote.
+        let id_of = |organisation: &Fields| organisation.get("id").cloned().unwrap_or_default();
+        let overrides = [
             ("uuid", self.uuid.hyphenated().into()),
             ("id", self.numbering.number_of(&self.uuid).to_string().into()),
-            ("org_id", number(&host)),
-            ("orgc_id", number(&creator)),
+            ("org_id", id_of(&host)),
+            ("orgc_id", id_of(&creator)),
             ("Org", host.into()),
             ("Orgc", creator.into()),
             ("timestamp", version.to_string().into()),
@@ -238,8 +243,10 @@ impl ServedEvent {
             // Only the creator may edit the event.
             ("locked", is_foreign.into()),
         ];
-        fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        fields.extend(overrides.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
         fields.retain(|key, _| !["SharingGroup", "sharing_group_uuid"].contains(&key.as_str()));
+
+        // These apply only if the field is absent or withheld.
         let defaults: [(&str, Value); 8] = [
             ("info", TITLE_MISSING.into()),
             ("date", moment::date_of(moment::in_seconds(version.0)).into()),
@@ -255,28 +262,35 @@ impl ServedEvent {
         element::label(fields, markings.container(), None);
     }
 
+    /// Adds IDs, defaults, label tags and distributions to the event's attributes, objects and reports.
     fn complete_elements(&mut self, markings: &EventLabels) {
         let timestamp = self.fields.get("timestamp").cloned().unwrap_or_default();
         let numbering = &self.numbering;
         let labels = markings.container();
         let event_id = numbering.number_of(&self.uuid);
-        let around = ElementContext { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
+        let in_event = ElementContext { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
+
         for attribute in members_mut(&mut self.fields, "Attribute") {
-            element::complete_attribute(attribute, &around, markings);
+            element::complete_attribute(attribute, &in_event, markings);
         }
         for object in members_mut(&mut self.fields, "Object") {
-            let (uuid, labels) = element::complete_object(object, &around, markings);
-            let inside = ElementContext { object: Some(uuid), labels, ..around.clone() };
+            let (uuid, labels) = element::complete_object(object, &in_event, markings);
+            let in_object = ElementContext { object: Some(uuid), labels, ..in_event.clone() };
             for attribute in members_mut(object, "Attribute") {
-                element::complete_attribute(attribute, &inside, markings);
+                element::complete_attribute(attribute, &in_object, markings);
             }
         }
+
+        // A report needs label tags only if its labels differ from the event's.
         for report in members_mut(&mut self.fields, "EventReport") {
-            let own = uuid_of(report).and_then(|uuid| markings.of_other(&uuid));
-            if let Some(own) = own.filter(|own| own.tags != labels.tags) {
-                element::label(report, own, Some(labels));
+            if let Some(uuid) = uuid_of(report)
+                && let Some(report_labels) = markings.of_other(&uuid)
+                && report_labels.tags != labels.tags
+            {
+                element::label(report, report_labels, Some(labels));
             }
         }
+
         limits::limit(&mut self.fields, markings);
     }
 }

@@ -21,8 +21,8 @@ pub(super) struct NewElementWriter {
 }
 
 impl NewElementWriter {
-    pub(super) fn new(spare: ObjectUuid, saved: u64) -> Self {
-        Self { spare, made: 0, saved }
+    pub(super) fn new(seed: ObjectUuid, now: u64) -> Self {
+        Self { spare: seed, made: 0, saved: now }
     }
 
     /// Writes a field: a list of elements with each of them completed, anything else as it is.
@@ -38,24 +38,28 @@ impl NewElementWriter {
         }
     }
 
+    /// Writes an element and its children, giving each a UUID and a timestamp if it has none.
     pub(super) fn write(&mut self, element: &Value<'_>, out: &mut RawJsonWriter) {
         let Kind::Object(fields) = &element.kind else {
             // Not an element. It is held for review when the event is parsed.
             return out.value(element.raw);
         };
+
         let lacks = |key: &str| element.get(key).is_none_or(|value| matches!(value.raw, "null" | "\"\""));
-        let is_nameless = lacks("uuid");
-        let is_timeless = lacks("timestamp");
+        let needs_uuid = lacks("uuid");
+        let needs_timestamp = lacks("timestamp");
+
         out.open('{');
-        if is_nameless {
+        if needs_uuid {
             self.made += 1;
             out.text("uuid", &new_uuid(&[&self.spare.0, &self.made.to_be_bytes()]).hyphenated());
         }
-        if is_timeless {
+        if needs_timestamp {
             out.text("timestamp", &self.saved.to_string());
         }
-        let is_stated = |key: &str| (key == "uuid" && is_nameless) || (key == "timestamp" && is_timeless);
-        for (key, value) in fields.iter().filter(|(key, _)| !is_stated(key)) {
+
+        let is_replaced = |key: &str| (key == "uuid" && needs_uuid) || (key == "timestamp" && needs_timestamp);
+        for (key, value) in fields.iter().filter(|(key, _)| !is_replaced(key)) {
             self.write_field(key, value, out);
         }
         out.close('}');

@@ -61,7 +61,7 @@ impl Numbering {
 
 impl PartialEq for Numbering {
     fn eq(&self, other: &Self) -> bool {
-        let copy = |of: &Self| of.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let copy = |numbering: &Self| numbering.0.read().unwrap_or_else(PoisonError::into_inner).clone();
         Arc::ptr_eq(&self.0, &other.0) || copy(self) == copy(other)
     }
 }

@@ -39,7 +39,10 @@ impl EventOutline {
             for list in DELETABLE {
                 for element in members(&portion.fields, list).filter(|element| uuid_of(element).is_some()) {
                     outline.push(list, 0, element);
-                    for inner in IN_OBJECT.into_iter().filter(|_| list == "Object") {
+                    if list != "Object" {
+                        continue;
+                    }
+                    for inner in IN_OBJECT {
                         members(element, inner).for_each(|element| outline.push(inner, INNER, element));
                     }
                 }
@@ -63,12 +66,14 @@ impl EventOutline {
         self.elements().map(|element| element.uuid)
     }
 
-    fn push(&mut self, list: &str, level: u8, element: &Fields) {
-        let number = (0u8..).zip(LISTS).find(|(_, known)| *known == list);
-        if let Some((uuid, (number, _))) = uuid_of(element).zip(number) {
-            let file = if has_file(&plain(element.get("type"))) { FILE } else { 0 };
-            self.0.extend([number | level | file].into_iter().chain(uuid.0).chain(timestamp_of(element).to_be_bytes()));
-        }
+    fn push(&mut self, list: &str, flags: u8, element: &Fields) {
+        let Some(uuid) = uuid_of(element) else { return };
+        let Some((list_index, _)) = (0u8..).zip(LISTS).find(|(_, known)| *known == list) else { return };
+        let file = if has_file(&plain(element.get("type"))) { FILE } else { 0 };
+
+        self.0.push(list_index | flags | file);
+        self.0.extend(uuid.0);
+        self.0.extend(timestamp_of(element).to_be_bytes());
     }
 
     pub(super) fn elements(&self) -> impl Iterator<Item = OutlineElement> {

@@ -52,6 +52,7 @@ impl PackedEvent {
         if plan.len() == 1 {
             return MispFormat.rebuild(view).map(Self::from);
         }
+
         let mut packer = EventPacker::default();
         for portion in 0..plan.len() {
             let document = plan.document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
@@ -118,10 +119,12 @@ impl PackedEvent {
         LISTS.iter().any(|list| self.has_members(list))
     }
 
+    /// Writes the document with those compressed members whose JSON text `keep` accepts.
     fn with_members(&self, keep: impl Fn(&str) -> bool) -> Cow<'_, [u8]> {
         if !self.is_packed() {
             return Cow::Borrowed(&self.outline);
         }
+
         let outline = parse_large(&self.outline).expect("an outline is made of parsed tokens");
         let mut out = RawJsonWriter::event();
         for (key, value) in event_of(&outline).fields() {
@@ -138,6 +141,7 @@ impl PackedEvent {
                 out.value(value.raw);
             }
         }
+
         Cow::Owned(out.end_event().finish())
     }
 }
@@ -201,18 +205,12 @@ impl PackedServedEvent {
         let mut numbers = HashMap::new();
         let without_members = portions.into_iter().enumerate().map(|(portion, event)| {
             let mut event = event?;
-            for (list, key) in LISTS.into_iter().enumerate().filter(|_| portion > 0) {
-                let taken = event.fields.get_mut(key).and_then(|list| list.as_array_mut()).map(std::mem::take);
-                for member in taken.unwrap_or_default() {
-                    let text = member.get("uuid").and_then(|uuid| uuid.as_str()).unwrap_or_default();
-                    if let Some(uuid) = ObjectUuid::parse_hyphenated(text).ok().filter(|it| it.hyphenated() == text) {
-                        numbers.insert((list, uuid), members.len());
-                        members.push(&member.to_string());
-                    }
-                }
+            if portion > 0 {
+                compress_members(&mut event, &mut members, &mut numbers);
             }
             Ok(event)
         });
+
         let first = ServedEvent::joined(without_members)?;
         Ok(first.map(|first| Self { first, members, numbers }))
     }
@@ -233,6 +231,26 @@ impl PackedServedEvent {
 
     fn number(&self, list: &str, uuid: &ObjectUuid) -> Option<usize> {
         self.numbers.get(&(place_of(list)?, *uuid)).copied()
+    }
+}
+
+/// Moves a portion's attributes and objects into `members`, and records their `indices` by list and UUID.
+fn compress_members(
+    portion: &mut ServedEvent,
+    members: &mut CompressedStrings,
+    indices: &mut HashMap<(usize, ObjectUuid), usize>,
+) {
+    for (list, key) in LISTS.into_iter().enumerate() {
+        let Some(serde_json::Value::Array(elements)) = portion.fields.get_mut(key) else { continue };
+        for element in std::mem::take(elements) {
+            let text = element.get("uuid").and_then(|uuid| uuid.as_str()).unwrap_or_default();
+            if let Ok(uuid) = ObjectUuid::parse_hyphenated(text)
+                && uuid.hyphenated() == text
+            {
+                indices.insert((list, uuid), members.len());
+                members.push(&element.to_string());
+            }
+        }
     }
 }
 

@@ -122,7 +122,11 @@ impl EventPortions {
         let is_deleted = |field: &Attribute| {
             matches!(field.path.last(), Some(PathStep::Key(key)) if key == "deleted") && field.value != "false"
         };
-        let mut count = self.view.is_full().then_some(0)?;
+        if !self.view.is_full() {
+            return None;
+        }
+
+        let mut count = 0;
         for unit in self.view.units().iter() {
             let is_attribute = unit.kind == UnitKind::Attribute;
             if unit.attributes.iter().any(is_deleted) || is_attribute != unit.attributes.iter().any(is_attribute_value)

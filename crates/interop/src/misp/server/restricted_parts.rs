@@ -10,29 +10,37 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::units::Units;
 
-/// Tightens the markings of elements by those of their parts, and returns the event's.
+/// Tightens the marking of each element by those of its title, comments and tags. Returns the event's marking.
+///
+/// `elements` holds the markings of attributes and objects, and `others` those of reports, notes and the like. All
+/// elements that have no UUID share `without_uuid`.
 pub(super) fn restrict_by_parts(
     units: &Units,
     container: &Marking,
     elements: &mut HashMap<ObjectUuid, Marking>,
     others: &mut HashMap<ObjectUuid, Marking>,
-    nameless: &mut Marking,
+    without_uuid: &mut Marking,
 ) -> Marking {
     let mut event = container.clone();
     for unit in units.of_kind(UnitKind::Other).chain(units.of_kind(UnitKind::Tag)) {
         if unit.marking == *container || !is_part(&unit) {
             continue;
         }
-        let owner = match owner(&unit) {
+
+        // Find the marking of the element that this part belongs to.
+        let owner_marking = match owner(&unit) {
             None => Some(&mut event),
             Some(PathStep::Uuid(uuid)) => {
                 let uuid = ObjectUuid(*uuid);
                 elements.get_mut(&uuid).or_else(|| others.get_mut(&uuid))
             }
-            Some(_) => Some(&mut *nameless),
+            Some(_) => Some(&mut *without_uuid),
         };
-        if let Some(owner) = owner.filter(|owner| **owner != unit.marking) {
-            *owner = owner.merge(&disclosure(&unit.marking));
+
+        if let Some(marking) = owner_marking
+            && *marking != unit.marking
+        {
+            *marking = marking.merge(&disclosure(&unit.marking));
         }
     }
     event
@@ -47,6 +55,7 @@ fn is_part(unit: &Unit) -> bool {
         let name = unit.type_name.as_str();
         return unit.uuid.is_none() && TEXTS.contains(&name) && is_of_event(name) == owner(unit).is_none();
     }
+
     // MISP never forwards local and non-exportable tags.
     !unit.attributes.iter().any(|field| {
         let is_set = matches!(field.value.trim_matches('"'), "true" | "1");
@@ -76,7 +85,7 @@ fn disclosure(marking: &Marking) -> Marking {
     let is_own = marking.groups.as_ref().is_some_and(|groups| groups.is_empty());
     let handling = HandlingRules {
         pap: Pap::Clear,
-        groups: marking.groups.clone().filter(|_| !is_own),
+        groups: if is_own { None } else { marking.groups.clone() },
         releasable_to: marking.releasable_to.clone(),
         not_releasable_to: marking.not_releasable_to.clone(),
         releasable_to_hubs: marking.releasable_to_hubs.clone(),

@@ -98,33 +98,46 @@ impl Revision {
         Ok(out.finish())
     }
 
+    /// Writes an element of the stored document and its children, with this revision's changes applied.
     fn write_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
         let updated = self.updated.get(&key);
         let added = self.added.get(&key).map(Vec::as_slice).unwrap_or_default();
         let is_updated = |name: &str| updated.is_some_and(|fields| fields.contains_key(name));
-        let gains = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
-        let children = key.0.children().iter().copied();
+        let has_additions = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
+        let (own_kind, _) = key;
+        let child_kinds = own_kind.children().iter().copied();
+
+        // Copy the fields that stay, descending into lists of child elements.
         out.open('{');
         for (name, value) in element.fields().filter(|(name, _)| !is_updated(name)) {
             out.key(name);
-            match children.clone().find(|kind| kind.key() == name) {
-                Some(kind) if value.is_array() || (value.raw == "null" && gains(kind)) => {
+            match child_kinds.clone().find(|kind| kind.key() == name) {
+                Some(kind) if value.is_array() || (value.raw == "null" && has_additions(kind)) => {
                     self.write_list(kind, Some(value), added, out);
                 }
                 _ => out.value(value.raw),
             }
         }
-        for (name, value) in updated.into_iter().flatten() {
-            out.field(name, &value.to_string());
+
+        if let Some(fields) = updated {
+            for (name, value) in fields {
+                out.field(name, &value.to_string());
+            }
         }
-        for kind in children.filter(|kind| element.get(kind.key()).is_none() && !is_updated(kind.key()) && gains(*kind))
-        {
-            out.key(kind.key());
-            self.write_list(kind, None, added, out);
+
+        // Create the lists that the element lacks for its new children.
+        for kind in child_kinds {
+            let has_list = element.get(kind.key()).is_some() || is_updated(kind.key());
+            if !has_list && has_additions(kind) {
+                out.key(kind.key());
+                self.write_list(kind, None, added, out);
+            }
         }
         out.close('}');
     }
 
+    /// Writes a list of elements of one `kind`: the stored ones that are not removed, then the `added` ones that it
+    /// lacks.
     fn write_list(
         &self,
         kind: ElementKind,
@@ -132,20 +145,27 @@ impl Revision {
         added: &[(ElementKey, String)],
         out: &mut RawJsonWriter,
     ) {
-        let added = added.iter().filter(|((new, _), _)| *new == kind);
+        let added = added.iter().filter(|((added_kind, _), _)| *added_kind == kind);
         let mut missing: HashSet<ElementKey> = added.clone().map(|(key, _)| *key).collect();
+
         out.open('[');
         for member in list.into_iter().flat_map(Value::members) {
             match identity(kind, &member) {
                 Some(key) if self.removed.contains(&key) => {}
                 Some(key) => {
+                    // The stored element wins over an added one, because replacing it would drop its labels.
                     missing.remove(&key);
                     self.write_element(key, &member, out);
                 }
                 None => out.value(member.raw),
             }
         }
-        added.filter(|(key, _)| missing.remove(key)).for_each(|(_, text)| out.value(text));
+
+        for (key, text) in added {
+            if missing.remove(key) {
+                out.value(text);
+            }
+        }
         out.close(']');
     }
 }
@@ -157,17 +177,22 @@ pub fn stated_version(document: &[u8]) -> Option<ObjectVersion> {
 
 /// Visits each element below an event with its parent's key and its own, parents first.
 pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
-    fn below(parent: ElementKey, element: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
+    fn visit_children(
+        parent: ElementKey,
+        element: &Value<'_>,
+        visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>),
+    ) {
         for &kind in parent.0.children() {
             for member in element.get(kind.key()).into_iter().flat_map(Value::members) {
                 if let Some(key) = identity(kind, &member) {
                     visit(parent, key, &member);
-                    below(key, &member, visit);
+                    visit_children(key, &member, visit);
                 }
             }
         }
     }
-    below(EVENT, event, visit);
+
+    visit_children(EVENT, event, visit);
 }
 
 /// A cheap substring check that avoids parsing most documents a second time.

@@ -45,30 +45,54 @@ impl SightingReport {
     ///
     /// # Errors
     /// The request has no attribute or value, an unknown type, or an invalid time.
-    pub fn read(asked: &Fields, attribute: &str, now: u64) -> Result<Self, CriteriaError> {
-        let asked = asked.get("Sighting").and_then(Value::as_object).unwrap_or(asked);
-        let text = |key: &str| plain(asked.get(key)).trim().to_owned();
-        let values = asked.get("values").and_then(Value::as_array).into_iter().flatten();
-        let values = values.filter_map(Value::as_str).map(str::to_owned);
-        let values: Vec<String> = values.chain([text("value")]).filter(|value| !value.is_empty()).collect();
-        if values.len() > VALUES_MAX {
-            return Err(CriteriaError::TooMany);
-        }
-        let named = [attribute.to_owned(), text("uuid"), text("id")].into_iter().find(|name| !name.is_empty());
-        let subject = match named {
-            Some(name) => SightingReportSubject::Attribute(EventName::parse(&name).ok_or(CriteriaError::Number("id"))?),
-            None if values.is_empty() => return Err(CriteriaError::NoSubject),
-            None => SightingReportSubject::Values(values),
-        };
-        let seen = match (text("date"), text("time"), asked.get("timestamp")) {
-            (date, time, _) if !date.is_empty() && !time.is_empty() => moment::day_and_time(&date, &time),
-            (_, _, Some(timestamp)) if !timestamp.is_null() => moment::seconds(timestamp, now),
-            _ => Some(now),
-        };
-        let seen = seen.ok_or_else(|| CriteriaError::Time("timestamp".to_owned()))?;
-        let kind = kind_of(&text("type")).ok_or(CriteriaError::Number("type"))?;
-        Ok(Self { subject, seen: possible_time(kind, seen, now), kind, source: source_of(&text("source")) })
+    pub fn read(request: &Fields, attribute: &str, now: u64) -> Result<Self, CriteriaError> {
+        let request = request.get("Sighting").and_then(Value::as_object).unwrap_or(request);
+        let subject = read_subject(request, attribute)?;
+        let seen = read_time(request, now).ok_or_else(|| CriteriaError::Time("timestamp".to_owned()))?;
+        let kind = kind_of(&read_trimmed(request, "type")).ok_or(CriteriaError::Number("type"))?;
+        let source = source_of(&read_trimmed(request, "source"));
+        Ok(Self { subject, seen: possible_time(kind, seen, now), kind, source })
     }
+}
+
+/// Reads what was seen. An attribute that the URL or the request names takes precedence over values.
+fn read_subject(request: &Fields, attribute_in_url: &str) -> Result<SightingReportSubject, CriteriaError> {
+    let mut values = Vec::new();
+    if let Some(Value::Array(list)) = request.get("values") {
+        values.extend(list.iter().filter_map(Value::as_str).filter(|value| !value.is_empty()).map(str::to_owned));
+    }
+    let single_value = read_trimmed(request, "value");
+    if !single_value.is_empty() {
+        values.push(single_value);
+    }
+    if values.len() > VALUES_MAX {
+        return Err(CriteriaError::TooMany);
+    }
+
+    let names = [attribute_in_url.to_owned(), read_trimmed(request, "uuid"), read_trimmed(request, "id")];
+    match names.iter().find(|name| !name.is_empty()) {
+        Some(name) => EventName::parse(name).map(SightingReportSubject::Attribute).ok_or(CriteriaError::Number("id")),
+        None if values.is_empty() => Err(CriteriaError::NoSubject),
+        None => Ok(SightingReportSubject::Values(values)),
+    }
+}
+
+/// Reads `date` with `time`, or else `timestamp`, and defaults to `now`. Returns `None` if the time is invalid.
+fn read_time(request: &Fields, now: u64) -> Option<u64> {
+    let date = read_trimmed(request, "date");
+    let time = read_trimmed(request, "time");
+    if !date.is_empty() && !time.is_empty() {
+        return moment::day_and_time(&date, &time);
+    }
+
+    match request.get("timestamp") {
+        Some(timestamp) if !timestamp.is_null() => moment::seconds(timestamp, now),
+        _ => Some(now),
+    }
+}
+
+fn read_trimmed(request: &Fields, key: &str) -> String {
+    plain(request.get(key)).trim().to_owned()
 }
 
 /// Clamps the time to `now`, except for an expiry, which may be in the future.
@@ -94,6 +118,7 @@ pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json:
         Some(b'{') => serde_json::from_slice::<PushedSightingList>(body)?.sightings,
         _ => serde_json::from_slice::<Vec<PushedSightingFields>>(body)?,
     };
+
     let sighting = |pushed: PushedSightingFields| {
         let kind = kind_of(&pushed.kind.0)?;
         let sighting = Sighting {
@@ -130,6 +155,7 @@ struct PushedSightingFields {
 struct StringOrNumber(String);
 
 impl<'de> Deserialize<'de> for StringOrNumber {
+    /// Reads a string or an unsigned number as text, and `null` as an empty text.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader;
 

@@ -40,18 +40,24 @@ pub struct EventMember<'a> {
 }
 
 impl<'a> SplitEvent<'a> {
-    /// Splits one event. `None` if [`join_event`] could not restore it: it is malformed, or has fields beside its wrapper.
+    /// Separates an event's attributes and objects from the rest of its document, the outline.
+    ///
+    /// Returns `None` if [`join_event`] could not restore the event: it is malformed, or has fields beside its
+    /// wrapper.
     pub fn of(document: &'a [u8]) -> Option<Self> {
         let document = parse_large(document).ok()?;
         let event = event_of(&document);
-        if !event.is_object() || (document.get(WRAPPER).is_some() && document.fields().count() > 1) {
+        let has_fields_beside_wrapper = document.get(WRAPPER).is_some() && document.fields().count() > 1;
+        if !event.is_object() || has_fields_beside_wrapper {
             return None;
         }
+
         let mut outline = RawJsonWriter::event();
         let mut members = Vec::new();
         for (key, value) in event.fields() {
             match list_named(key) {
                 Some(list) if value.is_array() => {
+                    // An empty list marks where the members belong.
                     outline.field(key, "[]");
                     for member in value.members() {
                         let names_target = AttackTargets::are_named_by(&member);
@@ -62,6 +68,7 @@ impl<'a> SplitEvent<'a> {
                 None => outline.field(key, value.raw),
             }
         }
+
         let title = event.text_at("info").unwrap_or_default().into_owned();
         Some(Self { outline: outline.end_event().finish(), title, members })
     }
@@ -78,18 +85,27 @@ pub fn join_event(
 ) -> Result<Vec<u8>, ParseError> {
     let outline = parse_large(outline)?;
     let event = event_of(&outline);
-    let members_of = |list: ElementList| members.iter().filter(move |member| member.0 == list).map(|member| member.1);
+    let members_of =
+        |list: ElementList| members.iter().filter(move |(member_list, _)| *member_list == list).map(|(_, text)| *text);
+
     let mut out = RawJsonWriter::event();
     if let Some(version) = version {
         out.text("timestamp", &version.to_string());
     }
-    for (key, value) in event.fields().filter(|(key, _)| version.is_none() || *key != "timestamp") {
+
+    // Copy the outline, filling its empty lists of attributes and objects.
+    for (key, value) in event.fields() {
+        if key == "timestamp" && version.is_some() {
+            continue;
+        }
         out.key(key);
         match list_named(key) {
             Some(list) => out.array(members_of(list)),
             None => out.value(value.raw),
         }
     }
+
+    // Append the lists that have members but are not in the outline.
     for list in LISTS {
         if event.get(list.key()).is_none() && members_of(list).next().is_some() {
             out.key(list.key());

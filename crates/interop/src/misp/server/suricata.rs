@@ -24,9 +24,11 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     if !is_true(attribute.get("to_ids")) || is_true(attribute.get("deleted")) {
         return None;
     }
+
     let value = plain_value(text("type"), text("value"))?;
     let signatures = signatures(text("type"), &value)?;
     let uuid = uuid_of(attribute)?;
+
     let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
     let priority = level.filter(|level| (1..=4).contains(level)).unwrap_or(4);
     let number: u64 = event.get("id").and_then(Value::as_str).and_then(|id| id.parse().ok()).unwrap_or_default();
@@ -64,14 +66,14 @@ pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
 }
 
 fn write_rules(signatures: Vec<RuleSignature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
-    let shown = shown(value);
+    let message_value = shown(value);
     let (group, first) = identity(id);
     let mut rules = String::new();
     for (sid, RuleSignature { traffic, what, options }) in (first..).zip(signatures) {
         // Writing to a string cannot fail.
         let _ = writeln!(
             rules,
-            "alert {traffic} (msg:\"{source} {what} {shown}\"; {options}classtype:trojan-activity; {details}gid:{group}; sid:{sid}; rev:1;)"
+            "alert {traffic} (msg:\"{source} {what} {message_value}\"; {options}classtype:trojan-activity; {details}gid:{group}; sid:{sid}; rev:1;)"
         );
     }
     rules
@@ -96,41 +98,62 @@ impl RuleSignature {
     }
 }
 
+/// The traffic patterns that detect a value of a MISP type. `None` if the type has none, or the value is invalid.
 fn signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
-    let pair = || value.split_once('|');
-    Some(match type_name {
-        "ip-dst" => vec![to_address(value, "any")?],
-        "ip-src" => vec![from_address(value, "any")?],
-        "ip-dst|port" => vec![to_address(pair()?.0, &port(pair()?.1)?)?],
-        "ip-src|port" => vec![from_address(pair()?.0, &port(pair()?.1)?)?],
-        "domain" | "hostname" if value.starts_with("*.") => name(value.get(2..)?, SubdomainMatch::AndBelow)?,
-        "domain" => name(value, SubdomainMatch::AndBelow)?,
-        "hostname" => name(value, SubdomainMatch::Alone)?,
-        "hostname|port" => name(pair()?.0, SubdomainMatch::Alone)?,
+    match type_name {
+        // Addresses.
+        "ip-dst" => Some(vec![to_address(value, "any")?]),
+        "ip-src" => Some(vec![from_address(value, "any")?]),
+        "ip-dst|port" => {
+            let (address, port_text) = value.split_once('|')?;
+            Some(vec![to_address(address, &port(port_text)?)?])
+        }
+        "ip-src|port" => {
+            let (address, port_text) = value.split_once('|')?;
+            Some(vec![from_address(address, &port(port_text)?)?])
+        }
+
+        // Names. A domain includes its subdomains, and a host name does so only with a wildcard.
+        "domain" | "hostname" if value.starts_with("*.") => name(value.get(2..)?, SubdomainMatch::AndBelow),
+        "domain" => name(value, SubdomainMatch::AndBelow),
+        "hostname" => name(value, SubdomainMatch::Alone),
+        "hostname|port" => {
+            let (host, _) = value.split_once('|')?;
+            name(host, SubdomainMatch::Alone)
+        }
         "domain|ip" => {
-            let (domain, address) = pair()?;
+            let (domain, address) = value.split_once('|')?;
             let mut all = name(domain, SubdomainMatch::AndBelow)?;
             all.extend(to_address(address, "any"));
-            all
+            Some(all)
         }
-        "url" => url(value)?,
+
+        // Content of HTTP, TLS and SMTP.
+        "url" => url(value),
         "user-agent" => {
             let options = format!("http.user_agent; {}", whole(value, CaseMatch::Exact)?);
-            vec![RuleSignature::outgoing("http", "user agent", options)]
+            Some(vec![RuleSignature::outgoing("http", "user agent", options)])
         }
-        "ja3-fingerprint-md5" => {
-            let is_digest = value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-            let content = content(value.to_ascii_lowercase().as_bytes())?;
-            is_digest.then(|| vec![RuleSignature::outgoing("tls", "JA3", format!("ja3.hash; {content}"))])?
-        }
+        "ja3-fingerprint-md5" => Some(vec![build_ja3_signature(value)?]),
         "filename" | "email-attachment" => {
             let options = format!("file.name; {}", whole(value, CaseMatch::Any)?);
             let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
             let web = RuleSignature::new("http any any -> any any", "file", options);
-            if type_name == "filename" { vec![web, mail] } else { vec![mail] }
+            Some(if type_name == "filename" { vec![web, mail] } else { vec![mail] })
         }
-        _ => return None,
-    })
+
+        _ => None,
+    }
+}
+
+fn build_ja3_signature(value: &str) -> Option<RuleSignature> {
+    let is_md5 = value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !is_md5 {
+        return None;
+    }
+
+    let pattern = content(value.to_ascii_lowercase().as_bytes())?;
+    Some(RuleSignature::outgoing("tls", "JA3", format!("ja3.hash; {pattern}")))
 }
 
 fn to_address(value: &str, port: &str) -> Option<RuleSignature> {
@@ -168,7 +191,7 @@ enum SubdomainMatch {
 /// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
 fn name(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
     let name = host_name(value)?;
-    let look = |buffer: &str, case: CaseMatch| {
+    let match_options = |buffer: &str, case: CaseMatch| {
         Some(match names {
             SubdomainMatch::Alone => format!("{buffer}; {}", whole(&name, case)?),
             SubdomainMatch::AndBelow => {
@@ -176,11 +199,12 @@ fn name(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
             }
         })
     };
+
     Some(vec![
-        RuleSignature::new("dns any any -> any any", "question for", look("dns.query", CaseMatch::Any)?),
-        RuleSignature::outgoing("tls", "TLS to", look("tls.sni", CaseMatch::Any)?),
+        RuleSignature::new("dns any any -> any any", "question for", match_options("dns.query", CaseMatch::Any)?),
+        RuleSignature::outgoing("tls", "TLS to", match_options("tls.sni", CaseMatch::Any)?),
         // Suricata lower-cases `http.host` itself, and rejects `nocase` for it.
-        RuleSignature::outgoing("http", "HTTP to", look("http.host", CaseMatch::Exact)?),
+        RuleSignature::outgoing("http", "HTTP to", match_options("http.host", CaseMatch::Exact)?),
     ])
 }
 
@@ -194,28 +218,39 @@ fn host_name(value: &str) -> Option<String> {
     (is_name && name.parse::<IpAddr>().is_err()).then_some(name)
 }
 
+/// The traffic patterns that detect requests for an HTTP or HTTPS URL. `None` for other schemes and invalid hosts.
 fn url(value: &str) -> Option<Vec<RuleSignature>> {
     let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
     if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
         return None;
     }
+
+    // Drop the fragment, which is never sent, and the port.
     let rest = rest.split('#').next().unwrap_or_default();
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let host =
-        authority.rsplit_once(':').filter(|(_, number)| port(number).is_some()).map_or(authority, |(host, _)| host);
+    let host = match authority.rsplit_once(':') {
+        Some((host, port_text)) if port(port_text).is_some() => host,
+        _ => authority,
+    };
     let bare_host = host.trim_start_matches('[').trim_end_matches(']');
-    let is_whole_host = matches!(path, "" | "/");
-    match (host_name(host), bare_host.parse::<IpAddr>()) {
-        (Some(host), _) if is_whole_host => name(&host, SubdomainMatch::Alone),
-        (None, Ok(_)) if is_whole_host => Some(vec![to_address(bare_host, "any")?]),
-        // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
-        (Some(_), _) | (None, Ok(_)) => {
-            let host = whole(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
-            let options = format!("http.host; {host}http.uri.raw; {}", content(path.as_bytes())?);
-            Some(vec![RuleSignature::outgoing("http", "URL", options)])
-        }
-        (None, Err(_)) => None,
+
+    let domain = host_name(host);
+    if domain.is_none() && bare_host.parse::<IpAddr>().is_err() {
+        return None;
     }
+
+    // Without a path, the URL stands for its whole host.
+    if matches!(path, "" | "/") {
+        return match domain {
+            Some(domain) => name(&domain, SubdomainMatch::Alone),
+            None => Some(vec![to_address(bare_host, "any")?]),
+        };
+    }
+
+    // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
+    let host_options = whole(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
+    let options = format!("http.host; {host_options}http.uri.raw; {}", content(path.as_bytes())?);
+    Some(vec![RuleSignature::outgoing("http", "URL", options)])
 }
 
 #[derive(Clone, Copy)]
@@ -247,23 +282,25 @@ fn content(bytes: &[u8]) -> Option<String> {
     if bytes.is_empty() {
         return None;
     }
+
+    // A run of hex bytes stands between bars, with spaces between the bytes: `a; b` becomes `a|3B 20|b`.
     let mut text = "content:\"".to_owned();
-    let mut in_numbers = false;
+    let mut in_hex_run = false;
     for byte in bytes.iter().take(CONTENT_BYTES_MAX) {
         let is_plain = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_' | b'/');
-        if is_plain == in_numbers {
-            text.push('|');
-            in_numbers = !in_numbers;
-        } else if in_numbers {
-            text.push(' ');
-        }
         if is_plain {
+            if in_hex_run {
+                text.push('|');
+            }
             text.push(char::from(*byte));
         } else {
+            text.push(if in_hex_run { ' ' } else { '|' });
             let _ = write!(text, "{byte:02X}");
         }
+        in_hex_run = !is_plain;
     }
-    text.push_str(if in_numbers { "|\"; " } else { "\"; " });
+
+    text.push_str(if in_hex_run { "|\"; " } else { "\"; " });
     Some(text)
 }
 

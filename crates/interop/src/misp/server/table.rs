@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{CriteriaError, Fields, is_true, tag_names};
+use super::{CriteriaError, Fields, is_true, tag_names, text};
 use crate::moment::date_of;
 use crate::observable::plain_value;
 use crate::spreadsheet::quote;
@@ -57,13 +57,15 @@ const DECAY: [&str; 2] = ["decay_score_score", "decay_score_decayed"];
 
 impl CsvColumns {
     /// Selects the requested columns, or MISP's defaults, ignoring unknown names. `with_context` adds the event's columns.
-    pub fn new(asked: Option<&Value>, with_context: bool) -> Self {
-        let mut columns: Vec<&'static str> = requested(asked).into_iter().filter_map(column).collect();
+    pub fn new(parameter: Option<&Value>, with_context: bool) -> Self {
+        let mut columns: Vec<&'static str> = requested(parameter).into_iter().filter_map(column).collect();
         if columns.is_empty() {
             columns.extend(COLUMNS);
         }
-        let context: Vec<&str> = CONTEXT.into_iter().filter(|name| with_context && !columns.contains(name)).collect();
-        columns.extend(context);
+        if with_context {
+            let missing: Vec<&str> = CONTEXT.into_iter().filter(|name| !columns.contains(name)).collect();
+            columns.extend(missing);
+        }
         Self(columns)
     }
 
@@ -71,14 +73,14 @@ impl CsvColumns {
     ///
     /// # Errors
     /// A column that does not exist, or too many.
-    pub fn read(asked: Option<&Value>, with_context: bool) -> Result<Self, CriteriaError> {
+    pub fn read(parameter: Option<&Value>, with_context: bool) -> Result<Self, CriteriaError> {
         const COLUMNS_MAX: usize = 64;
-        let names = requested(asked);
+        let names = requested(parameter);
         if names.len() > COLUMNS_MAX || !names.into_iter().all(|name| column(name).is_some()) {
             let expected = "names of columns, such as `value` or `event_info`";
             return Err(CriteriaError::Invalid("requested_attributes", expected));
         }
-        Ok(Self::new(asked, with_context))
+        Ok(Self::new(parameter, with_context))
     }
 
     /// Adds the `decay_score` columns.
@@ -101,8 +103,8 @@ impl CsvColumns {
     }
 }
 
-fn requested(asked: Option<&Value>) -> Vec<&str> {
-    match asked {
+fn requested(parameter: Option<&Value>) -> Vec<&str> {
+    match parameter {
         Some(Value::Array(names)) => names.iter().map(|name| name.as_str().unwrap_or_default()).collect(),
         Some(Value::String(names)) => names.split([',', '|']).map(str::trim).filter(|name| !name.is_empty()).collect(),
         _ => Vec::new(),
@@ -114,30 +116,56 @@ fn column(name: &str) -> Option<&'static str> {
     COLUMNS.into_iter().chain(CONTEXT).chain(FURTHER).chain(DECAY).find(|column| *column == name)
 }
 
+/// The unquoted text of one CSV column for an attribute, which belongs to `event` and possibly to an `object`.
 fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
-    let text = |fields: &Fields, key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
-    let organisation =
-        |key: &str| event.get(key).and_then(Value::as_object).map(|of| text(of, "name")).unwrap_or_default();
-    let decay = |key: &str| attribute.get("decay_score").and_then(|scores| scores.get(0)?.get(key));
+    let object_field = |key: &str| object.map(|object| text(object, key)).unwrap_or_default().to_owned();
+
     match column {
-        "decay_score_score" => decay("score").and_then(Value::as_f64).map(|it| format!("{it:.2}")).unwrap_or_default(),
-        "decay_score_decayed" => decay("decayed").map(|it| u8::from(is_true(Some(it))).to_string()).unwrap_or_default(),
-        "to_ids" | "deleted" | "disable_correlation" => u8::from(is_true(attribute.get(column))).to_string(),
+        // The attribute's columns.
         "value" => {
             let value = text(attribute, "value");
-            plain_value(&text(attribute, "type"), &value).unwrap_or(value)
+            plain_value(text(attribute, "type"), value).unwrap_or_else(|| value.to_owned())
         }
+        "to_ids" | "deleted" | "disable_correlation" => u8::from(is_true(attribute.get(column))).to_string(),
         "date" => date_of(text(attribute, "timestamp").parse().unwrap_or(0)),
         "attribute_tag" => Vec::from_iter(tag_names(attribute)).join(","),
-        "object_uuid" => of_object("uuid"),
-        "object_name" => of_object("name"),
-        "object_meta_category" => of_object("meta-category"),
-        "event_member_org" => organisation("Org"),
-        "event_source_org" => organisation("Orgc"),
+        "decay_score_score" => match read_decay_field(attribute, "score").and_then(Value::as_f64) {
+            Some(score) => format!("{score:.2}"),
+            None => String::new(),
+        },
+        "decay_score_decayed" => match read_decay_field(attribute, "decayed") {
+            Some(flag) => u8::from(is_true(Some(flag))).to_string(),
+            None => String::new(),
+        },
+
+        // The object's columns.
+        "object_uuid" => object_field("uuid"),
+        "object_name" => object_field("name"),
+        "object_meta_category" => object_field("meta-category"),
+
+        // The event's columns.
+        "event_member_org" => read_organisation_name(event, "Org"),
+        "event_source_org" => read_organisation_name(event, "Orgc"),
         "event_tag" => Vec::from_iter(tag_names(event)).join(","),
-        "event_id" => text(attribute, "event_id"),
-        other => other.strip_prefix("event_").map_or_else(|| text(attribute, other), |key| text(event, key)),
+        "event_id" => text(attribute, "event_id").to_owned(),
+
+        // Any other column is named after its field.
+        _ => match column.strip_prefix("event_") {
+            Some(key) => text(event, key).to_owned(),
+            None => text(attribute, column).to_owned(),
+        },
+    }
+}
+
+/// A field of the attribute's first decay score.
+fn read_decay_field<'f>(attribute: &'f Fields, key: &str) -> Option<&'f Value> {
+    attribute.get("decay_score")?.get(0)?.get(key)
+}
+
+fn read_organisation_name(event: &Fields, key: &str) -> String {
+    match event.get(key) {
+        Some(Value::Object(organisation)) => text(organisation, "name").to_owned(),
+        _ => String::new(),
     }
 }
 

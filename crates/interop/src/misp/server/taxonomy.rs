@@ -67,12 +67,15 @@ impl Taxonomy {
     pub fn read(document: &[u8]) -> Result<Self, TaxonomyError> {
         let TaxonomyFile { namespace, description, version, exclusive, predicates, values } =
             serde_json::from_slice(document)?;
+
         let mut entries = Vec::new();
         for predicate in &predicates {
             let own =
                 values.iter().filter(|values| values.predicate == predicate.value).flat_map(|values| &values.entry);
             let before = entries.len();
             entries.extend(own.map(|value| entry(&namespace, predicate, Some(value))));
+
+            // A predicate without values is a tag by itself.
             if entries.len() == before {
                 entries.push(entry(&namespace, predicate, None));
             }

@@ -32,43 +32,58 @@ pub(super) enum MatchMode {
 
 impl FilterTerms {
     /// Reads the terms of a field; `None` if there are none.
-    pub(super) fn read(value: &Value, form: MatchMode) -> Result<Option<Self>, CriteriaError> {
+    pub(super) fn read(value: &Value, mode: MatchMode) -> Result<Option<Self>, CriteriaError> {
         let mut terms = Self::default();
         match value {
             Value::Object(operators) => {
-                for (operator, list) in operators {
-                    for text in texts(list)? {
-                        match operator.to_ascii_uppercase().as_str() {
-                            "OR" => terms.any.add(&text, form)?,
-                            "AND" if terms.all.len() >= WILDCARDS_MAX => return Err(CriteriaError::TooMany),
-                            "AND" => terms.all.push(TermPatterns::one(&text, form)?),
-                            "NOT" => terms.none.add(&text, form)?,
-                            _ => return Err(CriteriaError::Operator),
-                        }
-                    }
+                for (operator, operands) in operators {
+                    terms.add_operands(operator, operands, mode)?;
                 }
             }
-            // MISP reads both separators as "or".
-            Value::String(text) if text.contains("||") || text.contains("&&") => {
-                for term in text.split("||").flat_map(|part| part.split("&&")) {
-                    terms.add(term.trim(), form)?;
-                }
-                // Also match the unsplit text, because a command line or URL may contain the separators.
-                if !terms.any.is_empty() {
-                    terms.any.add(text, form)?;
+            Value::String(text) if text.contains("||") || text.contains("&&") => terms.add_alternatives(text, mode)?,
+            list => {
+                for text in texts(list)? {
+                    terms.add(&text, mode)?;
                 }
             }
-            list => texts(list)?.iter().try_for_each(|text| terms.add(text, form))?,
         }
+
         let is_empty = terms.any.is_empty() && terms.all.is_empty() && terms.none.is_empty();
-        Ok((!is_empty).then_some(terms))
+        Ok(if is_empty { None } else { Some(terms) })
     }
 
-    fn add(&mut self, term: &str, form: MatchMode) -> Result<(), CriteriaError> {
+    /// Adds one member of `{"OR": [..], "AND": [..], "NOT": [..]}`.
+    fn add_operands(&mut self, operator: &str, operands: &Value, mode: MatchMode) -> Result<(), CriteriaError> {
+        for text in texts(operands)? {
+            match operator.to_ascii_uppercase().as_str() {
+                "OR" => self.any.add(&text, mode)?,
+                "AND" if self.all.len() >= WILDCARDS_MAX => return Err(CriteriaError::TooMany),
+                "AND" => self.all.push(TermPatterns::one(&text, mode)?),
+                "NOT" => self.none.add(&text, mode)?,
+                _ => return Err(CriteriaError::Operator),
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the terms of `a||b` or `a&&b`. MISP reads both separators as "or".
+    fn add_alternatives(&mut self, text: &str, mode: MatchMode) -> Result<(), CriteriaError> {
+        for term in text.split("||").flat_map(|part| part.split("&&")) {
+            self.add(term.trim(), mode)?;
+        }
+
+        // Also match the unsplit text, because a command line or URL may contain the separators.
+        if !self.any.is_empty() {
+            self.any.add(text, mode)?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, term: &str, mode: MatchMode) -> Result<(), CriteriaError> {
         match term.strip_prefix('!') {
             _ if term.is_empty() => Ok(()),
-            Some(term) => self.none.add(term, form),
-            None => self.any.add(term, form),
+            Some(term) => self.none.add(term, mode),
+            None => self.any.add(term, mode),
         }
     }
 
@@ -138,29 +153,31 @@ struct TermPatterns {
 }
 
 impl TermPatterns {
-    fn one(text: &str, form: MatchMode) -> Result<Self, CriteriaError> {
+    fn one(text: &str, mode: MatchMode) -> Result<Self, CriteriaError> {
         let mut patterns = Self::default();
-        patterns.add(text, form)?;
+        patterns.add(text, mode)?;
         Ok(patterns)
     }
 
-    fn add(&mut self, text: &str, form: MatchMode) -> Result<(), CriteriaError> {
-        let is_observable = matches!(form, MatchMode::Observable | MatchMode::ObservableOrPart);
+    fn add(&mut self, text: &str, mode: MatchMode) -> Result<(), CriteriaError> {
+        let is_observable = matches!(mode, MatchMode::Observable | MatchMode::ObservableOrPart);
         let folded = text.trim().to_lowercase();
         let pattern = || if is_observable { refanged(&folded) } else { folded.clone() };
-        match form {
+        match mode {
             MatchMode::Part | MatchMode::ObservableOrPart => self.wild.push(pieces(&format!("%{}%", pattern()))),
             _ if has_wildcard(&folded, is_observable) => self.wild.push(pieces(&pattern())),
             _ => {}
         }
+
         if is_observable {
             self.exact.insert(Observable::read_value(text).to_string().to_lowercase());
         }
         self.has_number |= folded.parse::<u64>().is_ok();
         self.exact.insert(folded);
+
         self.count += 1;
         let fits = self.count <= TERMS_MAX && self.wild.len() <= WILDCARDS_MAX;
-        fits.then_some(()).ok_or(CriteriaError::TooMany)
+        if fits { Ok(()) } else { Err(CriteriaError::TooMany) }
     }
 
     fn is_empty(&self) -> bool {

@@ -68,17 +68,17 @@ impl RawJsonWriter {
         self.finish_in(Vec::new())
     }
 
-    /// Returns the text, reusing the allocation of `room`.
-    pub(super) fn finish_in(self, mut room: Vec<u8>) -> Vec<u8> {
-        room.clear();
+    /// Returns the text, reusing the allocation of `buffer`.
+    pub(super) fn finish_in(self, mut buffer: Vec<u8>) -> Vec<u8> {
+        buffer.clear();
         for piece in self.pieces {
-            room.extend(decompress_size_prepended(&piece).expect("a block compressed by this process is valid"));
+            buffer.extend(decompress_size_prepended(&piece).expect("a block compressed by this process is valid"));
         }
-        room.extend_from_slice(self.text.as_bytes());
-        room
+        buffer.extend_from_slice(self.text.as_bytes());
+        buffer
     }
 
-    /// Call only right before writing a token, because `separate` inspects the end of the uncompressed text.
+    /// Call only right before writing a token, because the end of the uncompressed text decides where commas go.
     fn compress(&mut self) {
         if self.text.len() > PIECE_BYTES {
             self.pieces.push(compress_prepend_size(self.text.as_bytes()).as_slice().into());

@@ -133,28 +133,40 @@ impl ServedEvent {
     /// Replaces the ids that reports, notes and the like had at their source: here they would name other elements.
     pub(super) fn number_other_elements(&mut self) {
         let numbering = self.numbering.clone();
-        let id = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
-        let event = id(&self.uuid);
-        let mut object = Value::Null;
+        let id_of = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
+        let event_id = id_of(&self.uuid);
+        let mut object_id = Value::Null;
+
         self.each_element_mut(&mut |kind, uuid, fields| {
-            let stated = match kind {
+            let ids = match kind {
+                // Attributes and objects have their ids already.
                 ElementKind::Attribute => return,
                 // Remember the ID for the object's references, which are visited next.
                 ElementKind::Object => {
-                    object = id(&uuid);
+                    object_id = id_of(&uuid);
                     return;
                 }
-                ElementKind::Report => vec![("id", id(&uuid)), ("event_id", event.clone())],
+                ElementKind::Report => vec![("id", id_of(&uuid)), ("event_id", event_id.clone())],
                 ElementKind::Reference => {
-                    let referenced = ObjectUuid::parse_hyphenated(&plain(fields.get("referenced_uuid")));
-                    let referenced = ("referenced_id", referenced.map_or_else(|_| "0".into(), |uuid| id(&uuid)));
-                    vec![("id", id(&uuid)), ("event_id", event.clone()), ("object_id", object.clone()), referenced]
+                    let target_id = match ObjectUuid::parse_hyphenated(&plain(fields.get("referenced_uuid"))) {
+                        Ok(target) => id_of(&target),
+                        Err(_) => "0".into(),
+                    };
+                    vec![
+                        ("id", id_of(&uuid)),
+                        ("event_id", event_id.clone()),
+                        ("object_id", object_id.clone()),
+                        ("referenced_id", target_id),
+                    ]
                 }
                 // These are looked up among their own kind, and need no registered id.
-                ElementKind::Proposal => vec![("id", number_of(&uuid).to_string().into()), ("event_id", event.clone())],
+                ElementKind::Proposal => {
+                    vec![("id", number_of(&uuid).to_string().into()), ("event_id", event_id.clone())]
+                }
                 _ => vec![("id", number_of(&uuid).to_string().into())],
             };
-            fields.extend(stated.into_iter().map(|(key, value)| (key.to_owned(), value)));
+
+            fields.extend(ids.into_iter().map(|(key, value)| (key.to_owned(), value)));
         });
     }
 }

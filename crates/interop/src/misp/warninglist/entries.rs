@@ -45,27 +45,32 @@ pub(super) enum EntryMatcher {
 impl EntryMatcher {
     /// Indexes the entries. Also returns the number of unusable entries.
     pub(super) fn new(kind: ListKind, list: Vec<String>) -> Result<(Self, usize), WarningListError> {
-        let len = list.len();
-        let (usable, matcher) = match kind {
-            ListKind::String => (len, Self::Whole(list.iter().map(|entry| small(entry)).collect())),
+        let total = list.len();
+        let (usable_count, matcher) = match kind {
+            ListKind::String => (total, Self::Whole(list.iter().map(|entry| small(entry)).collect())),
             ListKind::Substring => {
                 // Drop empty entries, which would match every value.
                 let parts: Vec<_> = list.iter().map(|entry| small(entry)).filter(|entry| !entry.is_empty()).collect();
                 let search = Box::new(AhoCorasick::new(&parts)?);
                 (parts.len(), Self::Part(parts, search))
             }
-            ListKind::Hostname => (len, Self::Host(list.iter().map(|entry| host_entry(entry)).collect())),
+            ListKind::Hostname => (total, Self::Host(list.iter().map(|entry| host_entry(entry)).collect())),
             ListKind::Cidr => {
                 let networks: Vec<IpNet> = list.iter().filter_map(|entry| Observable::read(entry).network()).collect();
                 (networks.len(), Self::Network(Networks::new(networks)))
             }
             ListKind::Regex => {
-                let entries = list.into_iter().take(EXPRESSIONS_MAX);
-                let usable: Vec<_> = entries.filter_map(|entry| expression(&entry).map(|it| (entry, it))).collect();
-                (usable.len(), Self::Expression(usable))
+                let mut expressions = Vec::new();
+                for entry in list.into_iter().take(EXPRESSIONS_MAX) {
+                    if let Some(regex) = expression(&entry) {
+                        expressions.push((entry, regex));
+                    }
+                }
+                (expressions.len(), Self::Expression(expressions))
             }
         };
-        Ok((matcher, len - usable))
+
+        Ok((matcher, total - usable_count))
     }
 
     pub(super) fn texts(&self) -> impl Iterator<Item = &str> {

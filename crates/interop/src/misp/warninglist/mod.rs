@@ -80,6 +80,7 @@ impl WarningList {
         if json.len() > LIST_BYTES_MAX {
             return Err(WarningListError::TooLong);
         }
+
         let mut file: WarningListJson = serde_json::from_slice(json)?;
         if file.list.len() > ENTRIES_MAX {
             return Err(WarningListError::TooLong);
@@ -87,9 +88,12 @@ impl WarningList {
         if file.name.trim().is_empty() {
             return Err(WarningListError::Nameless);
         }
+
+        // An empty set of types means that the list applies to all.
         if file.matching_attributes.contains(ALL) {
             file.matching_attributes.clear();
         }
+
         let len = file.list.len();
         let (entries, unusable) = EntryMatcher::new(file.kind, file.list)?;
         Ok(Self {

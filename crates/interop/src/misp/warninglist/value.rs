@@ -23,10 +23,11 @@ pub(super) struct ValueForms {
 impl ValueForms {
     /// The values of an attribute: types with `|` have two.
     pub(super) fn of(type_name: &str, value: &str) -> Vec<Self> {
-        match value.split_once('|').filter(|_| type_name.contains('|') || type_name == "malware-sample") {
-            Some((first, second)) => vec![Self::untyped(first), Self::untyped(second)],
-            None => vec![Self::untyped(value)],
+        let is_composite = type_name.contains('|') || type_name == "malware-sample";
+        if is_composite && let Some((first, second)) = value.split_once('|') {
+            return vec![Self::untyped(first), Self::untyped(second)];
         }
+        vec![Self::untyped(value)]
     }
 
     pub(super) fn untyped(value: &str) -> Self {

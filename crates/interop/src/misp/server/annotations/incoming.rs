@@ -42,6 +42,21 @@ pub struct Annotator<'a> {
     pub now: UnixSeconds,
 }
 
+impl Annotator<'_> {
+    /// Reads a field that only a server may set. It is ignored if a client sends it.
+    fn read_server_field<'f>(&self, input: &'f Fields, key: &str) -> Option<&'f Value> {
+        if self.is_server { input.get(key) } else { None }
+    }
+
+    /// The time under `key` that a server sent, or else the current time.
+    fn read_time_or_now(&self, input: &Fields, key: &str) -> Value {
+        match self.read_server_field(input, key) {
+            Some(time) if !time.is_null() => time.clone(),
+            _ => local_time(self.now.0).into(),
+        }
+    }
+}
+
 /// An incoming annotation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewAnnotation {
@@ -67,90 +82,86 @@ pub enum AnnotationError {
 }
 
 impl NewAnnotation {
-    /// Reads a note, opinion or relationship about `subject`. Without a UUID it gets `spare`.
+    /// Reads a note, opinion or relationship about `subject`. Without a UUID it gets `fallback_uuid`.
     ///
     /// # Errors
     /// A field that MISP requires is missing.
     pub fn analyst_data(
         kind: ElementKind,
-        given: &Fields,
+        input: &Fields,
         subject: (ElementKind, ObjectUuid),
         annotator: Annotator<'_>,
-        spare: ObjectUuid,
+        fallback_uuid: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
-        let required = match kind {
+        let content_key = match kind {
             ElementKind::Note => "note",
             ElementKind::Opinion => "opinion",
             _ => "related_object_uuid",
         };
-        require(given, required)?;
-        refuse_own_labels(given, None)?;
-        let uuid = own_uuid(given, spare)?;
-        let mut fields = pick(given, &ANALYST_FIELDS);
+        require(input, content_key)?;
+        refuse_own_labels(input, None)?;
+        let uuid = own_uuid(input, fallback_uuid)?;
+
+        // Copy only known fields, because the others are local to the source.
+        let mut fields = pick(input, &ANALYST_FIELDS);
         raise_distribution(&mut fields, annotator.is_server);
-        let of_server = |key: &str| given.get(key).filter(|value| annotator.is_server && !value.is_null());
-        let creator = creator(of_server("Orgc"), annotator.organisation);
+        let creator = creator(annotator.read_server_field(input, "Orgc"), annotator.organisation);
+
         // MISP fills in the analyst's mailbox, which identifies a person and would hold the annotation for review.
         if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
             fields.insert("authors".into(), creator.get("name").cloned().unwrap_or_default());
         }
-        let time = |key: &str| of_server(key).cloned().unwrap_or_else(|| local_time(annotator.now.0).into());
-        let stated = [
+
+        let (subject_kind, subject_uuid) = subject;
+        let assigned_fields = [
             ("uuid", uuid.hyphenated().into()),
-            ("object_type", subject.0.key().into()),
-            ("object_uuid", subject.1.hyphenated().into()),
-            ("created", time("created")),
-            ("modified", time("modified")),
+            ("object_type", subject_kind.key().into()),
+            ("object_uuid", subject_uuid.hyphenated().into()),
+            ("created", annotator.read_time_or_now(input, "created")),
+            ("modified", annotator.read_time_or_now(input, "modified")),
             ("locked", true.into()),
             ("orgc_uuid", creator.get("uuid").cloned().unwrap_or_default()),
             ("Orgc", creator),
         ];
-        fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
         Ok(Self { kind, uuid, fields })
     }
 
-    /// Reads a proposal to add an attribute or to change `attribute`, which then supplies omitted fields. `spare` is the fallback
+    /// Reads a proposal to add an attribute or to change `attribute`, which then supplies omitted fields. `fallback_uuid` is the fallback
     /// UUID.
     ///
     /// # Errors
     /// It has no type or value.
     pub fn proposal(
-        given: &Fields,
+        input: &Fields,
         attribute: Option<&Fields>,
         annotator: Annotator<'_>,
-        spare: ObjectUuid,
+        fallback_uuid: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
-        refuse_own_labels(given, attribute)?;
-        let level = plain(given.get("distribution"));
-        if ["0", "1", "4"].contains(&level.as_str())
-            && level != plain(attribute.and_then(|shown| shown.get("distribution")))
-        {
-            return Err(AnnotationError::Restricted("distribution"));
-        }
-        let mut fields = attribute.map(|attribute| pick(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
-        fields.remove("data");
-        fields.extend(pick(given, &PROPOSED_FIELDS));
-        fields.extend(pick(given, &["proposal_to_delete"]));
-        fields.retain(|key, value| key != "data" || *value != "");
-        require(&fields, "type")?;
-        require(&fields, "value")?;
-        if require(&fields, "category").is_err() {
-            fields.insert("category".into(), default_category(&plain(fields.get("type"))).unwrap_or("Other").into());
-        }
-        let of_server = |key: &str| given.get(key).filter(|_| annotator.is_server);
-        let timestamp = plain(of_server("timestamp")).parse().unwrap_or(annotator.now.0);
-        let stated = [
-            ("uuid", own_uuid(attribute.unwrap_or(given), spare)?.hyphenated().into()),
+        // A proposal is shared as widely as its subject, so a restriction of its own would be lost.
+        refuse_own_labels(input, attribute)?;
+        refuse_own_distribution(input, attribute)?;
+        let mut fields = read_proposed_fields(input, attribute)?;
+
+        let timestamp = plain(annotator.read_server_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
+        let assigned_fields = [
+            ("uuid", own_uuid(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
             // The ID is local to the source. Other servers only check whether it is 0.
             ("old_id", u8::from(attribute.is_some()).to_string().into()),
             ("timestamp", timestamp.to_string().into()),
-            ("deleted", super::is_true(of_server("deleted")).into()),
-            ("Org", creator(of_server("Org"), annotator.organisation)),
+            ("deleted", super::is_true(annotator.read_server_field(input, "deleted")).into()),
+            ("Org", creator(annotator.read_server_field(input, "Org"), annotator.organisation)),
         ];
-        fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
-        fields.extend(attribute.and_then(|attribute| Some(("old_uuid".to_owned(), attribute.get("uuid")?.clone()))));
+        fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        if let Some(attribute) = attribute
+            && let Some(uuid) = attribute.get("uuid")
+        {
+            fields.insert("old_uuid".to_owned(), uuid.clone());
+        }
+
         let kind = ElementKind::Proposal;
-        Ok(Self { kind, uuid: kind.identity(&fields).ok_or(AnnotationError::Missing("uuid"))?, fields })
+        let uuid = kind.identity(&fields).ok_or(AnnotationError::Missing("uuid"))?;
+        Ok(Self { kind, uuid, fields })
     }
 
     /// Whether this is a later version of `known`.
@@ -204,11 +215,37 @@ fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), Annot
     if restricts { Err(AnnotationError::Restricted("Tag")) } else { Ok(()) }
 }
 
+/// Rejects a proposal for one organisation, community or sharing group, unless its `attribute` has the same level.
+fn refuse_own_distribution(input: &Fields, attribute: Option<&Fields>) -> Result<(), AnnotationError> {
+    let level = plain(input.get("distribution"));
+    let is_narrow = ["0", "1", "4"].contains(&level.as_str());
+    if is_narrow && level != plain(attribute.and_then(|attribute| attribute.get("distribution"))) {
+        return Err(AnnotationError::Restricted("distribution"));
+    }
+    Ok(())
+}
+
+/// The proposed content. What `input` omits is taken from `attribute`, except for an attached file.
+fn read_proposed_fields(input: &Fields, attribute: Option<&Fields>) -> Result<Fields, AnnotationError> {
+    let mut fields = attribute.map(|attribute| pick(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
+    fields.remove("data");
+    fields.extend(pick(input, &PROPOSED_FIELDS));
+    fields.extend(pick(input, &["proposal_to_delete"]));
+    fields.retain(|key, value| key != "data" || *value != "");
+
+    require(&fields, "type")?;
+    require(&fields, "value")?;
+    if require(&fields, "category").is_err() {
+        fields.insert("category".into(), default_category(&plain(fields.get("type"))).unwrap_or("Other").into());
+    }
+    Ok(fields)
+}
+
 fn require(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
     if plain(fields.get(key)).is_empty() { Err(AnnotationError::Missing(key)) } else { Ok(()) }
 }
 
-fn own_uuid(fields: &Fields, spare: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
-    let uuid = if plain(fields.get("uuid")).is_empty() { Some(spare) } else { uuid_of(fields) };
+fn own_uuid(fields: &Fields, fallback: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
+    let uuid = if plain(fields.get("uuid")).is_empty() { Some(fallback) } else { uuid_of(fields) };
     uuid.ok_or(AnnotationError::Missing("uuid"))
 }

@@ -159,7 +159,9 @@ const KEY: FieldRules = &[
 ];
 
 impl RecordSchema {
+    /// The fields that clients parse in this kind of record, each with the rule that its value must meet.
     pub(super) fn rules(self) -> impl Iterator<Item = (&'static str, &'static FieldRule)> {
+        // Kinds share groups of rules, such as `OWNED` for the fields that name an organisation.
         let groups: &[FieldRules] = match self {
             Self::Event => &[EVENT, STORED, OWNED, ANNOTATED],
             Self::RelatedEvent => &[&[("Event", One(Self::Event))]],
@@ -168,20 +170,24 @@ impl RecordSchema {
             Self::Reference => &[&[("referenced_uuid", Required), ("relationship_type", Text(""))]],
             Self::Report => &[&[("name", Text("")), ("content", Text("")), ("deleted", Flag)], STORED, ANNOTATED],
             Self::Tag => &[&[("name", Required)]],
+
             Self::Galaxy => &[&[("GalaxyCluster", List(Self::Cluster))]],
             Self::Cluster => &[CLUSTER, STORED, OWNED, ANNOTATED],
             Self::ClusterElement => {
                 &[&[("key", Required), ("value", Required), ("id", Integer), ("galaxy_cluster_id", Integer)]]
             }
             Self::ClusterRelation => &[CLUSTER_RELATION, STORED, OWNED],
+
             Self::Note => &[&[("note", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED],
             Self::Opinion => {
                 &[&[("opinion", FieldRule::Score), ("comment", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED]
             }
             Self::Relationship => &[RELATIONSHIP, ANALYST_DATA, STORED, OWNED, ANNOTATED],
+
             Self::Key => &[KEY],
             Self::Plain(_) => &[],
         };
+
         groups.iter().copied().flatten().map(|(key, rule)| (*key, rule))
     }
 

@@ -42,43 +42,52 @@ pub(super) struct AttributeCriteria {
 }
 
 impl AttributeCriteria {
-    /// `values` says how `value` is compared.
+    /// Reads the attribute and object filters from the parameters of a search. `value_mode` says how values are
+    /// compared.
     pub(super) fn read(
-        asked: &Fields,
+        query: &Fields,
         scope: RestSearchScope,
-        values: MatchMode,
+        value_mode: MatchMode,
         now: u64,
     ) -> Result<Self, CriteriaError> {
-        let whole = |name: &str| terms(asked, &[name], MatchMode::Whole);
-        let span = |name: &str| TimeFilter::read(asked, &[name], now);
-        let mut value = terms(asked, &["value", "attribute"], values)?;
+        let exact_terms = |name: &str| terms(query, &[name], MatchMode::Whole);
+        let time_range = |name: &str| TimeFilter::read(query, &[name], now);
+        let mut value = terms(query, &["value", "attribute"], value_mode)?;
+
         // Together with `value`, `searchall` is a flag that extends the search to all text fields.
-        let names: Vec<&str> = match is_true(asked.get("searchall")) && value.take().is_some() {
-            true => vec!["value", "attribute"],
-            false => ANYWHERE.into_iter().filter(|name| asked.get(*name).is_some_and(is_on)).collect(),
+        let full_text_parameters: Vec<&str> = if is_true(query.get("searchall")) && value.is_some() {
+            value = None;
+            vec!["value", "attribute"]
+        } else {
+            ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_on)).collect()
         };
-        let anywhere = terms(asked, &names, MatchMode::ObservableOrPart)?;
+        let anywhere = terms(query, &full_text_parameters, MatchMode::ObservableOrPart)?;
+
         Ok(Self {
             scope,
-            uuid: whole("uuid")?,
+            uuid: exact_terms("uuid")?,
             value,
-            parts: [terms(asked, &["value1"], values)?, terms(asked, &["value2"], values)?],
-            type_name: whole("type")?,
-            category: whole("category")?,
-            relation: whole("object_relation")?,
-            comment: whole("comment")?,
-            object_name: whole("object_name")?,
-            template: whole("object_template_uuid")?,
-            template_version: whole("object_template_version")?,
-            to_ids: FlagFilter::read(asked, "to_ids")?,
-            deleted: FlagFilter::read(asked, "deleted")?.unwrap_or(FlagFilter::Off),
-            tags: terms(asked, &["tags", "tag"], MatchMode::Whole)?,
-            blocked_tags: whole("blockedAttributeTags")?,
+            parts: [terms(query, &["value1"], value_mode)?, terms(query, &["value2"], value_mode)?],
+            type_name: exact_terms("type")?,
+            category: exact_terms("category")?,
+            relation: exact_terms("object_relation")?,
+            comment: exact_terms("comment")?,
+            object_name: exact_terms("object_name")?,
+            template: exact_terms("object_template_uuid")?,
+            template_version: exact_terms("object_template_version")?,
+            to_ids: FlagFilter::read(query, "to_ids")?,
+            deleted: FlagFilter::read(query, "deleted")?.unwrap_or(FlagFilter::Off),
+            tags: terms(query, &["tags", "tag"], MatchMode::Whole)?,
+            blocked_tags: exact_terms("blockedAttributeTags")?,
             anywhere,
-            timestamp: span("attribute_timestamp")?,
-            own_timestamp: if scope == RestSearchScope::Events { TimeFilter::default() } else { span("timestamp")? },
-            first_seen: span("first_seen")?,
-            last_seen: span("last_seen")?.ending(),
+            timestamp: time_range("attribute_timestamp")?,
+            own_timestamp: if scope == RestSearchScope::Events {
+                TimeFilter::default()
+            } else {
+                time_range("timestamp")?
+            },
+            first_seen: time_range("first_seen")?,
+            last_seen: time_range("last_seen")?.ending(),
         })
     }
 
@@ -111,34 +120,50 @@ impl AttributeCriteria {
             && spans.iter().all(TimeFilter::is_open)
     }
 
+    /// Whether an attribute of `event` passes all filters. `object` is the object that contains it, if any.
     pub(super) fn accept(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> bool {
-        let own = |key: &str| text(attribute, key);
-        let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
+        // In an object search, the times are those of the object, and the event's UUID selects nothing.
         let (subject, event_uuid) = match (self.scope, object) {
             (RestSearchScope::Objects, Some(object)) => (object, ""),
             _ => (attribute, text(event, "uuid")),
         };
-        let version =
-            || object.and_then(|object| object.get("template_version")).map(Value::to_string).unwrap_or_default();
+        let object_uuid = object.map(|object| text(object, "uuid")).unwrap_or_default();
+
         self.keeps(attribute)
             && self.accept_type(attribute)
-            && accept(&self.uuid, [own("uuid"), of_object("uuid"), event_uuid])
-            && accept(&self.relation, [own("object_relation")])
-            && accept(&self.comment, [own("comment")])
-            && accept(&self.object_name, [of_object("name")])
-            && accept(&self.template, [of_object("template_uuid")])
-            && (self.template_version.is_none() || accept(&self.template_version, [version().trim_matches('"')]))
+            && accept(&self.uuid, [text(attribute, "uuid"), object_uuid, event_uuid])
+            && accept(&self.relation, [text(attribute, "object_relation")])
+            && accept(&self.comment, [text(attribute, "comment")])
+            && self.matches_object(object)
             && self.timestamp.holds_field(attribute, "timestamp")
             && self.own_timestamp.holds_field(subject, "timestamp")
             && self.first_seen.holds_field(subject, "first_seen")
             && self.last_seen.holds_field(subject, "last_seen")
             && self.tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(event).chain(tag_names(attribute))))
-            && self.accept_value(own("type"), own("value"))
-            && self.anywhere.as_ref().is_none_or(|terms| {
-                let values = spellings(own("type"), own("value"));
-                let texts = values.iter().map(String::as_str).chain([own("comment"), text(event, "info")]);
-                terms.accept(texts.chain(tag_names(event)).chain(tag_names(attribute)))
-            })
+            && self.accept_value(text(attribute, "type"), text(attribute, "value"))
+            && self.matches_any_text(event, attribute)
+    }
+
+    fn matches_object(&self, object: Option<&Fields>) -> bool {
+        let field = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
+        if !accept(&self.object_name, [field("name")]) || !accept(&self.template, [field("template_uuid")]) {
+            return false;
+        }
+        if self.template_version.is_none() {
+            return true;
+        }
+
+        // The version may be a number or a string.
+        let version =
+            object.and_then(|object| object.get("template_version")).map(Value::to_string).unwrap_or_default();
+        accept(&self.template_version, [version.trim_matches('"')])
+    }
+
+    fn matches_any_text(&self, event: &Fields, attribute: &Fields) -> bool {
+        let Some(filter) = &self.anywhere else { return true };
+        let values = spellings(text(attribute, "type"), text(attribute, "value"));
+        let texts = values.iter().map(String::as_str).chain([text(attribute, "comment"), text(event, "info")]);
+        filter.accept(texts.chain(tag_names(event)).chain(tag_names(attribute)))
     }
 
     pub(super) fn keeps(&self, attribute: &Fields) -> bool {

@@ -60,17 +60,21 @@ enum SortValue {
 
 impl ResultOrder {
     /// Reads `Event.timestamp desc, id`; `None` if no order is asked for.
-    pub(super) fn read(asked: &Fields, scope: RestSearchScope) -> Result<Option<Self>, CriteriaError> {
+    pub(super) fn read(query: &Fields, scope: RestSearchScope) -> Result<Option<Self>, CriteriaError> {
         let invalid =
             || CriteriaError::Invalid("order", "a field of the results and a direction, such as `timestamp desc`");
-        let Some((name, value)) = given(asked, &["order", "sort"]) else { return Ok(None) };
+        let Some((name, value)) = given(query, &["order", "sort"]) else { return Ok(None) };
         let mut text = value.as_str().ok_or_else(invalid)?.to_owned();
         if name == "sort" {
-            let implied = if is_true(asked.get("desc")) { "desc" } else { "asc" };
-            text = format!("{text} {}", asked.get("direction").and_then(Value::as_str).unwrap_or(implied));
+            let implied = if is_true(query.get("desc")) { "desc" } else { "asc" };
+            text = format!("{text} {}", query.get("direction").and_then(Value::as_str).unwrap_or(implied));
         }
+
         let fields: Option<Vec<SortField>> = text.split(',').map(|field| SortField::read(field, scope)).collect();
-        fields.filter(|fields| fields.len() <= FIELDS_MAX).map(|fields| Some(Self(fields))).ok_or_else(invalid)
+        match fields {
+            Some(fields) if fields.len() <= FIELDS_MAX => Ok(Some(Self(fields))),
+            _ => Err(invalid()),
+        }
     }
 
     /// Whether the order depends only on event fields.
@@ -95,8 +99,8 @@ impl ResultOrder {
     /// The sort key of an attribute or object. For an event, pass the event as both arguments.
     pub fn key(&self, event: &Fields, element: &Fields) -> SortKey {
         let directed = |field: &SortField| {
-            let of = if field.is_of_event { event } else { element };
-            let text = of.get(field.name).and_then(Value::as_str).unwrap_or_default();
+            let record = if field.is_of_event { event } else { element };
+            let text = record.get(field.name).and_then(Value::as_str).unwrap_or_default();
             let folded = || SortValue::Text(text.chars().take(TEXT_CHARS_MAX).flat_map(char::to_lowercase).collect());
             field.directed(text.parse().map_or_else(|_| folded(), SortValue::Number))
         };
@@ -116,6 +120,7 @@ impl SortField {
             "desc" => true,
             _ => return None,
         };
+
         let (model, name) = name.split_once('.').map_or((None, name), |(model, name)| (Some(model), name));
         let (known, is_of_event): (&[&'static str], bool) = match (model, scope) {
             (Some("Event"), _) | (None, RestSearchScope::Events) => (&EVENT_FIELDS, true),

@@ -116,24 +116,24 @@ impl Page {
 }
 
 /// Refuses every parameter that is switched on and is neither a filter of [`super::SearchCriteria`] nor one of `options`.
-pub fn refuse_unknown(asked: &Fields, options: &[&str]) -> Result<(), CriteriaError> {
-    refuse_others(asked, |name| FILTERS.contains(&name) || options.contains(&name))
+pub fn refuse_unknown(query: &Fields, options: &[&str]) -> Result<(), CriteriaError> {
+    refuse_others(query, |name| FILTERS.contains(&name) || options.contains(&name))
 }
 
-pub(super) fn refuse_others(asked: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
+pub(super) fn refuse_others(query: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
     const NAME_CHARS_MAX: usize = 64;
-    match asked.iter().find(|(name, value)| is_on(value) && !is_known(name)) {
+    match query.iter().find(|(name, value)| is_on(value) && !is_known(name)) {
         Some((name, _)) => Err(CriteriaError::Unknown(name.chars().take(NAME_CHARS_MAX).collect())),
         None => Ok(()),
     }
 }
 
 /// The parameters of `events/index` under the names that `restSearch` has for them.
-pub(super) fn of_index(asked: &Fields) -> Fields {
+pub(super) fn of_index(query: &Fields) -> Fields {
     /// These may list their terms as `a|b`.
     const LISTS: [&str; 7] = ["eventid", "org", "tag", "tags", "threatlevel", "analysis", "distribution"];
     let mut renamed = Fields::new();
-    for (name, value) in asked {
+    for (name, value) in query {
         // MISP's own pages link to `/events/index/searchtag:7`.
         let name = name.strip_prefix("search").map_or_else(|| name.clone(), str::to_lowercase);
         let (name, value) = match (name.as_str(), value) {
@@ -156,8 +156,8 @@ pub(super) enum FlagFilter {
 
 impl FlagFilter {
     /// Reads `0`, `1`, a list of them, and MISP's words for them.
-    pub(super) fn read(asked: &Fields, name: &'static str) -> Result<Option<Self>, CriteriaError> {
-        let Some((_, value)) = given(asked, &[name]) else { return Ok(None) };
+    pub(super) fn read(query: &Fields, name: &'static str) -> Result<Option<Self>, CriteriaError> {
+        let Some((_, value)) = given(query, &[name]) else { return Ok(None) };
         let mut flag = None;
         for value in list(value) {
             let text = value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_ascii_lowercase());
@@ -185,9 +185,9 @@ pub(super) struct TimeFilter {
 
 impl TimeFilter {
     /// Reads a start time, or two bounds in any order. Ranges given under several aliases are intersected.
-    pub(super) fn read(asked: &Fields, names: &[&str], now: u64) -> Result<Self, CriteriaError> {
+    pub(super) fn read(query: &Fields, names: &[&str], now: u64) -> Result<Self, CriteriaError> {
         let mut span = Self::default();
-        for (name, value) in names.iter().filter_map(|name| given(asked, &[name])) {
+        for (name, value) in names.iter().filter_map(|name| given(query, &[name])) {
             let moment =
                 |value: &Value| moment::seconds(value, now).ok_or_else(|| CriteriaError::Time(name.to_owned()));
             span = span.and(match list(value).as_slice() {
@@ -234,9 +234,9 @@ impl TimeFilter {
 }
 
 /// The terms of a field that has several names.
-pub(super) fn terms(asked: &Fields, names: &[&str], form: MatchMode) -> Result<Option<FilterTerms>, CriteriaError> {
+pub(super) fn terms(query: &Fields, names: &[&str], form: MatchMode) -> Result<Option<FilterTerms>, CriteriaError> {
     // MISP treats `false` as "no filter".
-    let mut values = names.iter().filter_map(|name| given(asked, &[name])).filter(|(_, value)| **value != false);
+    let mut values = names.iter().filter_map(|name| given(query, &[name])).filter(|(_, value)| **value != false);
     match (values.next(), values.next()) {
         (Some((one, value)), Some((other, more))) if value != more => {
             Err(CriteriaError::Conflict(one.to_owned(), other.to_owned()))
@@ -246,8 +246,8 @@ pub(super) fn terms(asked: &Fields, names: &[&str], form: MatchMode) -> Result<O
 }
 
 /// The name and value of the first alias that is present and not empty.
-pub(super) fn given<'a>(asked: &'a Fields, names: &[&'a str]) -> Option<(&'a str, &'a Value)> {
-    names.iter().find_map(|name| Some((*name, asked.get(*name).filter(|value| !is_nothing(value))?)))
+pub(super) fn given<'a>(query: &'a Fields, names: &[&'a str]) -> Option<(&'a str, &'a Value)> {
+    names.iter().find_map(|name| Some((*name, query.get(*name).filter(|value| !is_nothing(value))?)))
 }
 
 /// The members of a list or of `a||b`, or the value itself.
@@ -268,16 +268,18 @@ pub(super) fn is_on(value: &Value) -> bool {
     !is_nothing(value) && *value != false && value != 0 && value != "0" && value != "false"
 }
 
-pub(super) fn page(asked: &Fields) -> Result<Page, CriteriaError> {
-    let number = |name: &'static str| match asked.get(name).filter(|value| is_on(value)) {
+pub(super) fn page(query: &Fields) -> Result<Page, CriteriaError> {
+    let number = |name: &'static str| match query.get(name).filter(|value| is_on(value)) {
         None => Ok(None),
         Some(Value::Number(number)) => number.as_u64().ok_or(CriteriaError::Number(name)).map(Some),
         Some(Value::String(text)) => text.parse().map(Some).map_err(|_| CriteriaError::Number(name)),
         Some(_) => Err(CriteriaError::Number(name)),
     };
-    let whole = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    let limit = number("limit")?.map(whole);
-    let before = number("page")?.map_or(0, |page| whole(page.saturating_sub(1)));
+    let to_usize = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+
+    let limit = number("limit")?.map(to_usize);
+    let before = number("page")?.map_or(0, |page| to_usize(page.saturating_sub(1)));
+
     // Without a limit, later pages must be empty, or a client that pages until an empty result would never stop.
     Ok(Page { limit: limit.or((before > 0).then_some(usize::MAX)), before })
 }

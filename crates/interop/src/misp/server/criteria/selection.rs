@@ -83,21 +83,19 @@ impl SearchCriteria {
         let event = &self.event;
         let attribute = &self.attribute;
         let [first, second] = &attribute.parts;
-        let mut required = Vec::new();
-        let mut require = |filters: &[&Option<FilterTerms>], features: fn(&str) -> Option<Vec<IndexFeature>>| {
-            for alternatives in filters.iter().copied().flatten().flat_map(FilterTerms::required) {
-                let features: Option<Vec<_>> = alternatives.iter().map(|term| features(term)).collect();
-                required.extend(features.map(|features| features.into_iter().flatten().collect()));
-            }
-        };
-        require(&[&event.id, &event.uuid], event_name);
-        require(&[&attribute.uuid], element);
-        require(&[&attribute.value, first, second], value);
-        require(&[&event.tags, &event.all_tags, &attribute.tags], tag);
-        require(&[&attribute.type_name, &attribute.object_name], type_name);
+
+        let required = [
+            map_required_terms(&[&event.id, &event.uuid], event_name),
+            map_required_terms(&[&attribute.uuid], element),
+            map_required_terms(&[&attribute.value, first, second], value),
+            map_required_terms(&[&event.tags, &event.all_tags, &attribute.tags], tag),
+            map_required_terms(&[&attribute.type_name, &attribute.object_name], type_name),
+        ];
+
+        // All three filters must hold, so the latest start applies.
         let modified = [event.timestamp, attribute.timestamp, attribute.own_timestamp].map(|span| span.from);
         IndexSelection {
-            required,
+            required: required.into_iter().flatten().collect(),
             stored_from: event.publish_timestamp.from.map(UnixSeconds),
             stored_to: event.publish_timestamp.to.map(UnixSeconds),
             modified_from: modified.into_iter().max().flatten().map(UnixSeconds),
@@ -142,6 +140,23 @@ impl SearchCriteria {
     }
 }
 
+/// Maps each list of alternatives that the `filters` require to a set of features.
+///
+/// A list is skipped if the index cannot look up one of its terms, because an event could match by that term alone.
+fn map_required_terms(
+    filters: &[&Option<FilterTerms>],
+    to_features: fn(&str) -> Option<Vec<IndexFeature>>,
+) -> Vec<BTreeSet<IndexFeature>> {
+    let mut required = Vec::new();
+    for alternatives in filters.iter().copied().flatten().flat_map(FilterTerms::required) {
+        let features: Option<Vec<_>> = alternatives.iter().map(|term| to_features(term)).collect();
+        if let Some(features) = features {
+            required.push(features.into_iter().flatten().collect());
+        }
+    }
+    required
+}
+
 /// An element without a UUID is served under a derived one, of version 8, which no index has.
 fn is_derived(uuid: &ObjectUuid) -> bool {
     uuid::Uuid::from_bytes(uuid.0).get_version_num() == 8
@@ -154,9 +169,11 @@ fn event_name(term: &str) -> Option<Vec<IndexFeature>> {
 }
 
 fn element(term: &str) -> Option<Vec<IndexFeature>> {
-    let uuid = ObjectUuid::parse_hyphenated(term).ok();
-    (!uuid.as_ref().is_some_and(is_derived))
-        .then(|| uuid.map(|uuid| IndexFeature::Element(EventName::Uuid(uuid))).into_iter().collect())
+    match ObjectUuid::parse_hyphenated(term) {
+        Ok(uuid) if is_derived(&uuid) => None,
+        Ok(uuid) => Some(vec![IndexFeature::Element(EventName::Uuid(uuid))]),
+        Err(_) => Some(Vec::new()),
+    }
 }
 
 fn value(term: &str) -> Option<Vec<IndexFeature>> {
@@ -170,14 +187,17 @@ fn tag(term: &str) -> Option<Vec<IndexFeature>> {
     {
         return Some(vec![IndexFeature::Tag(term.to_owned()), IndexFeature::Tlp(tlp)]);
     }
+
     let may_be_id = term.parse::<u64>().is_ok();
     let may_be_written = SERVED_ONLY_TAGS.iter().any(|prefix| term.starts_with(prefix));
     (!may_be_id && !may_be_written).then(|| vec![IndexFeature::Tag(term.to_owned())])
 }
 
 fn type_name(term: &str) -> Option<Vec<IndexFeature>> {
-    (!SERVED_ONLY_TYPES.contains(&term))
-        .then(|| [term, UNKNOWN_TYPE].map(|name| IndexFeature::Type(name.to_owned())).into())
+    if SERVED_ONLY_TYPES.contains(&term) {
+        return None;
+    }
+    Some([term, UNKNOWN_TYPE].map(|name| IndexFeature::Type(name.to_owned())).into())
 }
 
 #[cfg(test)]

@@ -50,40 +50,33 @@ pub struct SightingCriteria {
 
 impl SightingCriteria {
     /// Reads the search parameters. Time spans are relative to `now`.
-    pub fn read(asked: &Fields, now: u64) -> Result<Self, CriteriaError> {
-        let names = |value: &Value| -> Result<Vec<EventName>, CriteriaError> {
-            let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-            if values.len() > SUBJECTS_MAX {
-                return Err(CriteriaError::TooMany);
-            }
-            let name = |value: &Value| match value {
-                Value::Number(number) => number.as_u64().map(EventName::Number),
-                Value::String(text) => EventName::parse(text),
-                _ => None,
-            };
-            values.iter().map(|value| name(value).ok_or(CriteriaError::Number("id"))).collect()
-        };
-        let from = TimeFilter::read(asked, &["from", "last"], now)?;
-        let to = TimeFilter::read(asked, &["to"], now)?;
+    pub fn read(query: &Fields, now: u64) -> Result<Self, CriteriaError> {
+        let from = TimeFilter::read(query, &["from", "last"], now)?;
+        let to = TimeFilter::read(query, &["to"], now)?;
         let beginning = from.from.unwrap_or(now.saturating_sub(DAYS * 86_400));
+        let subjects = match given(query, &["uuid", "id"]) {
+            Some((_, value)) => Some(read_subjects(value)?),
+            None => None,
+        };
+
         Ok(Self {
-            subjects: given(asked, &["uuid", "id"]).map(|(_, value)| names(value)).transpose()?,
-            with_attribute: is_true(asked.get("includeAttribute")),
-            with_event: is_true(asked.get("includeEvent")),
-            page: page(asked)?,
-            organisation: terms(asked, &["org_id"], MatchMode::Whole)?,
-            kind: terms(asked, &["type"], MatchMode::Whole)?,
-            source: terms(asked, &["source"], MatchMode::Whole)?,
+            subjects,
+            with_attribute: is_true(query.get("includeAttribute")),
+            with_event: is_true(query.get("includeEvent")),
+            page: page(query)?,
+            organisation: terms(query, &["org_id"], MatchMode::Whole)?,
+            kind: terms(query, &["type"], MatchMode::Whole)?,
+            source: terms(query, &["source"], MatchMode::Whole)?,
             seen: TimeFilter { from: Some(beginning), to: to.from.or(from.to) },
         })
     }
 
     /// Refuses the parameters of `sightings/restSearch` that this server would not honour.
-    pub fn refuse_unknown(asked: &Fields) -> Result<(), CriteriaError> {
-        if given(asked, &["returnFormat"]).is_some_and(|(_, format)| format != "json") {
+    pub fn refuse_unknown(query: &Fields) -> Result<(), CriteriaError> {
+        if given(query, &["returnFormat"]).is_some_and(|(_, format)| format != "json") {
             return Err(CriteriaError::Invalid("returnFormat", "json"));
         }
-        refuse_others(asked, |name| PARAMETERS.contains(&name))
+        refuse_others(query, |name| PARAMETERS.contains(&name))
     }
 
     /// Whether a sighting matches.
@@ -97,6 +90,25 @@ impl SightingCriteria {
             && accept(&self.source, [served.source.as_str()])
             && accept(&self.organisation, [&uuid, &id, &legacy_id, &reporter.name].map(String::as_str))
     }
+}
+
+/// Reads one ID or UUID, or a list of them.
+fn read_subjects(parameter: &Value) -> Result<Vec<EventName>, CriteriaError> {
+    let values = parameter.as_array().map_or(std::slice::from_ref(parameter), Vec::as_slice);
+    if values.len() > SUBJECTS_MAX {
+        return Err(CriteriaError::TooMany);
+    }
+
+    let mut subjects = Vec::new();
+    for value in values {
+        let name = match value {
+            Value::Number(number) => number.as_u64().map(EventName::Number),
+            Value::String(text) => EventName::parse(text),
+            _ => None,
+        };
+        subjects.push(name.ok_or(CriteriaError::Number("id"))?);
+    }
+    Ok(subjects)
 }
 
 #[cfg(test)]

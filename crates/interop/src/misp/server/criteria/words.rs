@@ -14,10 +14,12 @@ impl SearchCriteria {
     /// Sets of phrases. Every result has one phrase of each set in its [texts](crate::passage::passages) or local tags.
     pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
         let of_title = self.event.title.iter().flat_map(|terms| terms.required_parts());
+
         // The word index omits deleted attributes and values without a space, so it cannot narrow searches for those.
-        let anywhere = self.attribute.anywhere.iter().filter(|_| self.attribute.deleted == FlagFilter::Off);
-        let anywhere = anywhere.flat_map(|terms| terms.required_parts());
+        let anywhere = if self.attribute.deleted == FlagFilter::Off { &self.attribute.anywhere } else { &None };
+        let anywhere = anywhere.iter().flat_map(|terms| terms.required_parts());
         let is_plain = |part: &&str| part.chars().all(|c| c.is_alphanumeric() || c == ' ');
+
         let lists = of_title.chain(anywhere.filter(|parts| parts.iter().all(is_plain)));
         lists.filter_map(|parts| parts.into_iter().map(phrase_in).collect::<Option<BTreeSet<_>>>()).collect()
     }
@@ -28,8 +30,12 @@ fn phrase_in(part: &str) -> Option<Phrase> {
     // An object of another format that has no title is served as `Indicators (FORMAT)`.
     let is_in_stand_in = [TITLE_MISSING, TITLE_WITHHELD].iter().any(|title| title.contains(part))
         || part.split_once('(').is_some_and(|(before, _)| "indicators ".ends_with(before));
+    if is_in_stand_in {
+        return None;
+    }
+
     let (_, rest) = part.split_once(|c: char| c.is_ascii() && !c.is_ascii_alphanumeric())?;
-    Phrase::of(rest).filter(|_| !is_in_stand_in).map(|phrase| phrase.to_prefix(usize::MAX))
+    Phrase::of(rest).map(|phrase| phrase.to_prefix(usize::MAX))
 }
 
 #[cfg(test)]

@@ -67,13 +67,24 @@ fn is_same(sent: &Value<'_>, shown: &Json) -> bool {
 
 /// The tokens of an element's tags after a client's change.
 pub(super) fn changed_tags<'t>(key: &str, old: &'t [Value<'_>], sent: &'t [Value<'_>], shown: &Fields) -> Vec<&'t str> {
-    let is_gone = |tag: &&Value<'_>| is_true(tag.get("deleted"));
-    let gone: BTreeSet<String> = sent.iter().filter(is_gone).filter_map(tag_name).collect();
-    let is_kept = |tag: &&Value<'_>| tag_name(tag).is_none_or(|name| !gone.contains(&name));
+    let is_deleted = |tag: &&Value<'_>| is_true(tag.get("deleted"));
+    let deleted: BTreeSet<String> = sent.iter().filter(is_deleted).filter_map(tag_name).collect();
+    let remaining = old.iter().filter(|tag| tag_name(tag).is_none_or(|name| !deleted.contains(&name)));
+    let mut tags: Vec<&str> = remaining.map(|tag| tag.raw).collect();
+    if key != "Tag" {
+        return tags;
+    }
+
     let mut known: BTreeSet<String> = old.iter().filter_map(tag_name).collect();
-    // Do not store label tags that were added when serving. A served tag is recognised by its `id`.
-    let is_shown = |tag: &Value<'_>, name: &str| tag.get("id").is_some() && tag_names(shown).any(|it| it == name);
-    let mut is_new = |tag: &&Value<'_>| tag_name(tag).is_none_or(|name| !is_shown(tag, &name) && known.insert(name));
-    let added = sent.iter().filter(|tag| key == "Tag" && !is_gone(tag)).filter(|tag| is_new(tag));
-    old.iter().filter(is_kept).chain(added).map(|tag| tag.raw).collect()
+    for tag in sent.iter().filter(|tag| !is_deleted(tag)) {
+        if let Some(name) = tag_name(tag) {
+            // Do not store label tags that were added when serving. A served tag is recognised by its `id`.
+            let was_served = tag.get("id").is_some() && tag_names(shown).any(|served| served == name);
+            if was_served || !known.insert(name) {
+                continue;
+            }
+        }
+        tags.push(tag.raw);
+    }
+    tags
 }

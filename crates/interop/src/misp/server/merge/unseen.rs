@@ -20,14 +20,17 @@ const INHERITED: u8 = 5;
 const OWN_ORGANISATION: &str = "\"0\"";
 
 impl EventMerger {
+    /// Replaces the content of a hidden element, and keeps its labels and children.
     pub(super) fn unseen(&mut self, old: &Value<'_>, new: &Value<'_>) {
         self.out.open('{');
         if new.get("timestamp").is_none() {
             self.out.text("timestamp", &self.now.to_string());
         }
+
         for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !is_kept(key)) {
             self.newcomers.write_field(key, value, &mut self.out);
         }
+
         for (key, value) in old.fields().filter(|(key, _)| is_kept(key)) {
             self.out.key(key);
             match new.get(key) {
@@ -57,6 +60,7 @@ impl EventMerger {
                 by_uuid.entry(uuid).or_insert(member);
             }
         }
+
         self.out.open('[');
         for member in old_members {
             match uuid_of(member).and_then(|uuid| by_uuid.remove(&uuid)) {
@@ -64,6 +68,7 @@ impl EventMerger {
                 None => self.out.value(member.raw),
             }
         }
+
         let mut is_new = |member: &&Value<'_>| uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
         sent.iter().filter(|member| is_new(member)).for_each(|member| self.newcomers.write(member, &mut self.out));
         self.out.close(']');
