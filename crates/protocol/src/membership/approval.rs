@@ -90,6 +90,28 @@ impl ApprovalBody {
     pub fn sign_with(self, signatures: OfficerSignatures) -> Approval {
         Approval { body: codec::encode(&self), signatures }
     }
+
+    /// Checks the reason, the date of the next vetting, and the evidence.
+    fn check_fields(&self) -> Result<(), ApprovalError> {
+        let is_approval = self.verdict == ApprovalVerdict::Approve;
+
+        // Only an approval may omit the reason.
+        let is_reason_valid = match &self.reason {
+            Some(reason) => is_reason(reason),
+            None => is_approval,
+        };
+        ensure(is_reason_valid, ApprovalError::Reason)?;
+
+        // Only a rejection may omit the date.
+        let is_date_valid = match self.vet_again {
+            Some(due) => due > self.issued,
+            None => !is_approval,
+        };
+        ensure(is_date_valid, ApprovalError::VettingDate)?;
+
+        ensure(self.evidence.len() <= EVIDENCE_MAX, ApprovalError::Evidence)?;
+        ensure(self.evidence.iter().all(|evidence| is_name(&evidence.kind)), ApprovalError::Evidence)
+    }
 }
 
 impl Approval {
@@ -106,7 +128,7 @@ impl Approval {
         Ok(codec::decode(bytes, STATEMENT_BYTES_MAX)?)
     }
 
-    /// Verifies the signature against the roster's officers.
+    /// Verifies that this decision is well-formed and signed by an officer of `roster`, and returns its content.
     pub fn verify(
         &self,
         roster: &VerifiedRoster,
@@ -116,19 +138,15 @@ impl Approval {
         let body: ApprovalBody = codec::decode(&self.body, STATEMENT_BYTES_MAX)?;
         ensure(body.consortium == roster.consortium(), ApprovalError::Consortium)?;
         ensure(body.issued.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), ApprovalError::FromTheFuture)?;
-        let reason_fits = body.reason.as_deref().map_or(body.verdict == ApprovalVerdict::Approve, is_reason);
-        ensure(reason_fits, ApprovalError::Reason)?;
-        if body.vet_again.map_or(body.verdict == ApprovalVerdict::Approve, |due| due <= body.issued) {
-            return Err(ApprovalError::VettingDate);
-        }
-        if body.evidence.len() > EVIDENCE_MAX || body.evidence.iter().any(|seen| !is_name(&seen.kind)) {
-            return Err(ApprovalError::Evidence);
-        }
-        let officer = roster.body().officers.iter().find(|officer| officer.role == body.role);
-        let officer = officer.ok_or_else(|| ApprovalError::UnknownOfficer(body.role.clone()))?;
+        body.check_fields()?;
+
+        let Some(officer) = roster.body().officers.iter().find(|officer| officer.role == body.role) else {
+            return Err(ApprovalError::UnknownOfficer(body.role));
+        };
         if !officer.keys.verify(verifier, &signing_bytes(&self.body), &self.signatures) {
             return Err(ApprovalError::BadSignature(body.role));
         }
+
         Ok(body)
     }
 }
@@ -163,26 +181,35 @@ pub(super) struct QuorumApproval {
 
 /// Verifies the decisions on the request with this digest, and requires a quorum of approvals.
 pub(super) fn agreement(
-    request: &[u8; 32],
+    request_digest: &[u8; 32],
     created: UnixSeconds,
     approvals: &[Approval],
     roster: &VerifiedRoster,
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<QuorumApproval, ApprovalError> {
+    // A set, so that an officer who approved twice counts once.
     let mut roles = BTreeSet::new();
     let mut vet_again = UnixSeconds(u64::MAX);
     for approval in approvals {
         let body = approval.verify(roster, now, verifier)?;
-        if body.request != *request || body.issued.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < created.0 {
+        let predates_request = body.issued.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < created.0;
+        if body.request != *request_digest || predates_request {
             return Err(ApprovalError::OtherRequest(body.role));
         }
+
+        // A rejection cannot be outvoted.
         if body.verdict == ApprovalVerdict::Reject {
             return Err(ApprovalError::Rejected { role: body.role, reason: body.reason.unwrap_or_default() });
         }
-        vet_again = body.vet_again.map_or(vet_again, |due| due.min(vet_again));
+
+        // The hub is vetted again on the earliest date that any officer asks for.
+        if let Some(due) = body.vet_again {
+            vet_again = vet_again.min(due);
+        }
         roles.insert(body.role);
     }
+
     let needed = roster.body().quorum as usize;
     ensure(roles.len() >= needed, ApprovalError::Quorum { count: roles.len(), needed })?;
     Ok(QuorumApproval { approved_by: roles.into_iter().collect(), vet_again })

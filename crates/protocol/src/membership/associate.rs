@@ -128,11 +128,13 @@ impl CheckedAssociate {
         if !is_role(&request.name) {
             return Err(AssociateError::Name(request.name));
         }
+
         let is_named = |evidence: &VettingEvidence| is_name(&evidence.kind);
         let has_mandate = request.evidence.iter().any(|evidence| evidence.kind == MANDATE);
         if !has_mandate || request.evidence.len() > EVIDENCE_MAX || !request.evidence.iter().all(is_named) {
             return Err(AssociateError::Evidence);
         }
+
         check_age(request.created, now).map_err(|_| AssociateError::Age)?;
         Ok(Self { request, digest: domain::ASSOCIATE.digest(&[bytes]) })
     }
@@ -164,11 +166,12 @@ impl CheckedAssociate {
         let request = &self.request;
         let is_officer = body.officers.iter().any(|officer| officer.role == request.name);
         let known = body.associates.iter().find(|known| known.name == request.name);
-        let is_other =
+        let is_other_associate =
             known.is_some_and(|known| (known.role, known.jurisdiction) != (request.role, request.jurisdiction));
-        if is_officer || is_other {
+        if is_officer || is_other_associate {
             return Err(AssociateError::Taken(request.name.clone()));
         }
+
         Ok(check_new_encryption_key(body, &request.encryption)?)
     }
 
@@ -185,6 +188,7 @@ impl CheckedAssociate {
     ) -> Result<Associate, AssociateError> {
         self.check_age(now)?;
         self.check_against(roster)?;
+
         let agreement = agreement(&self.digest, self.request.created, approvals, roster, now, verifier)?;
         let AssociateRequest { name, role, jurisdiction, encryption, .. } = self.request;
         Ok(Associate { name, role, jurisdiction, encryption, vet_again: agreement.vet_again })

@@ -1,12 +1,12 @@
 //! The chain of accepted rosters from version 0, including conflicts (different valid rosters with the same version).
 
+mod accept;
+
 use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::digest::roster_digest;
-use super::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use super::roster::{RosterBody, SignedRoster};
 use super::snapshot::{RosterValidity, VerifiedRoster};
 use super::twins::{RosterConflictEvidence, SameVersionRosters};
@@ -18,9 +18,6 @@ use crate::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_CHAIN_MAX};
 use crate::signing::SignatureVerifier;
 
 pub use self::RosterAcceptance as Accepted; // former name
-
-/// Upper bound on the encoded size of an officer's signature or a root endorsement.
-const SIGNATURE_BYTES: usize = 8 << 10;
 
 /// The verified rosters from version 0 on, including the conflicting rosters needed to verify the chain.
 #[derive(Clone, Debug)]
@@ -79,36 +76,13 @@ impl RosterChain {
         let (founding, later) = file.rosters.split_first().ok_or(ChainError::Empty)?;
         let mut chain = Self::found(consortium, founding, verifier)
             .map_err(|source| ChainError::Refused { position: 0, source })?;
+
         for (position, signed) in later.iter().enumerate() {
             let refused = |source| ChainError::Refused { position: position + 1, source };
             chain.accept(signed, now, verifier).map_err(refused)?;
         }
-        Ok(chain)
-    }
 
-    /// Verifies and adds a roster: the next version, a known one, a conflicting one, or one that resolves a known conflict.
-    ///
-    /// # Errors
-    /// The violated rule, or [`RosterError::ChainFull`]. The chain is then unchanged.
-    pub fn accept(
-        &mut self,
-        signed: &SignedRoster,
-        now: UnixSeconds,
-        verifier: &dyn SignatureVerifier,
-    ) -> Result<RosterAcceptance, RosterError> {
-        if let Some(held) = self.by_digest(&roster_digest(&signed.body)).cloned() {
-            return self.accept_proof(&held, signed, now, verifier);
-        }
-        let roster = Arc::new(self.verify_in_place(signed, now, verifier)?);
-        ensure(self.has_room_for(signed), RosterError::ChainFull)?;
-        if roster.version() <= self.current().version() {
-            return Ok(RosterAcceptance::Twin(self.accept_twin(roster)));
-        }
-        self.later.push(SameVersionRosters::only(Arc::clone(&roster)));
-        if roster.body().predecessors.len() == 1 {
-            self.settle();
-        }
-        Ok(RosterAcceptance::Newer(roster))
+        Ok(chain)
     }
 
     /// Verifies a roster against its predecessors, without adding it.
@@ -129,23 +103,37 @@ impl RosterChain {
     /// [`RosterError::Predecessor`] if it claims to resolve a conflict whose rosters are not both known, because an invented
     /// conflict would bypass the newest officers' signatures.
     pub(super) fn place(&self, body: &RosterBody) -> Result<RosterChainPosition<'_>, RosterError> {
-        if let [a, b] = body.predecessors.as_slice() {
-            let twins = self.later.iter().find(|siblings| a < b && siblings.hold(a) && siblings.hold(b));
-            let twins = twins.ok_or(RosterError::Predecessor)?;
-            let is_rescue = |roster: &Arc<VerifiedRoster>| roster.signed().rescue.is_some();
-            let before = self.before(twins.first()).ok_or(RosterError::Predecessor)?;
-            let version = twins.first().version();
-            return Ok(RosterChainPosition::after_twins(before, version, [*a, *b], twins.iter().any(is_rescue)));
+        if let [first, second] = body.predecessors.as_slice() {
+            return self.find_position_after_twins(first, second);
         }
-        let parent = body.predecessors.first().and_then(|digest| self.by_digest(digest));
-        let has_twins = |parent: &Arc<VerifiedRoster>| {
-            self.later.iter().any(|siblings| siblings.are_twins() && siblings.hold(&parent.digest()))
-        };
-        match parent {
-            Some(parent) if has_twins(parent) => Err(RosterError::UnresolvedTwin(parent.version())),
+
+        let Some(parent) = body.predecessors.first().and_then(|digest| self.by_digest(digest)) else {
             // If the predecessor is unknown, checking against the newest version gives the clearest error.
-            parent => Ok(RosterChainPosition::after(parent.unwrap_or(self.newest_accepted()))),
+            return Ok(RosterChainPosition::after(self.newest_accepted()));
+        };
+
+        let has_twin = self.later.iter().any(|siblings| siblings.are_twins() && siblings.hold(&parent.digest()));
+        if has_twin {
+            return Err(RosterError::UnresolvedTwin(parent.version()));
         }
+
+        Ok(RosterChainPosition::after(parent))
+    }
+
+    /// Finds the position of a roster that resolves the conflict between two known rosters, given in ascending digest.
+    fn find_position_after_twins(
+        &self,
+        first: &RosterDigest,
+        second: &RosterDigest,
+    ) -> Result<RosterChainPosition<'_>, RosterError> {
+        ensure(first < second, RosterError::Predecessor)?;
+
+        let Some(twins) = self.later.iter().find(|siblings| siblings.hold(first) && siblings.hold(second)) else {
+            return Err(RosterError::Predecessor);
+        };
+        let before = self.before(twins.first()).ok_or(RosterError::Predecessor)?;
+
+        Ok(RosterChainPosition::after_twins(before, twins, [*first, *second]))
     }
 
     /// The newest accepted version. During a conflict, callers must also apply [`RosterChain::taken_out_by_twins`] and grant no
@@ -175,14 +163,22 @@ impl RosterChain {
 
     /// All known rosters of the newest version: one, or several during a conflict.
     pub fn newest(&self) -> Vec<Arc<VerifiedRoster>> {
-        self.later.last().map_or_else(|| vec![self.current()], |newest| newest.iter().cloned().collect())
+        match self.later.last() {
+            Some(newest) => newest.iter().cloned().collect(),
+            None => vec![self.current()],
+        }
     }
 
     /// The roster that determines membership: the newest, or the previous one during a conflict.
     pub fn effective(&self) -> Arc<VerifiedRoster> {
         let current = self.newest_accepted();
-        let before = self.is_disputed().then(|| self.before(current)).flatten();
-        Arc::clone(before.unwrap_or(current))
+        if self.is_disputed()
+            && let Some(before) = self.before(current)
+        {
+            return Arc::clone(before);
+        }
+
+        Arc::clone(current)
     }
 
     /// Looks up a version. Among conflicting rosters, returns the first accepted.
@@ -198,33 +194,39 @@ impl RosterChain {
     /// All rosters by version. Conflicting rosters come in order of acceptance, except that predecessors of the next version come
     /// last, so that a reader can verify the chain however many other conflicting rosters it has.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<VerifiedRoster>> {
-        let in_order = self.later.iter().enumerate().flat_map(|(level, siblings)| {
-            let next = self.later.get(level.saturating_add(1));
-            let is_named = move |roster: &&Arc<VerifiedRoster>| next.is_some_and(|next| next.name(&roster.digest()));
-            siblings.iter().filter(move |roster| !is_named(roster)).chain(siblings.iter().filter(is_named))
+        let in_order = self.later.iter().enumerate().flat_map(|(index, siblings)| {
+            let next = self.later.get(index.saturating_add(1));
+            let is_predecessor =
+                move |roster: &&Arc<VerifiedRoster>| next.is_some_and(|next| next.name(&roster.digest()));
+            siblings.iter().filter(move |roster| !is_predecessor(roster)).chain(siblings.iter().filter(is_predecessor))
         });
         std::iter::once(&self.founding).chain(in_order)
     }
 
     /// The rosters that have been in force, in ascending order. Excludes all conflicting rosters, resolved or not.
     pub fn in_force(&self) -> Vec<&Arc<VerifiedRoster>> {
-        let mut all = Vec::with_capacity(self.later.len().saturating_add(1));
-        let mut wanted = self.newest_accepted().digest();
-        let mut counts = !self.is_disputed();
+        let mut rosters = Vec::with_capacity(self.later.len().saturating_add(1));
+
+        // Follow the predecessors from the newest version back to the founding roster.
+        let mut digest = self.newest_accepted().digest();
+        let mut was_in_force = !self.is_disputed();
         for siblings in self.later.iter().rev() {
-            let Some(roster) = siblings.iter().find(|roster| roster.digest() == wanted) else { break };
-            if counts {
-                all.push(roster);
+            let Some(roster) = siblings.iter().find(|roster| roster.digest() == digest) else { break };
+            if was_in_force {
+                rosters.push(roster);
             }
-            // A roster that resolves a conflict continues the version before the conflict.
-            match roster.body().predecessors.as_slice() {
-                [twin, _] => (wanted, counts) = (*twin, false),
-                before => (wanted, counts) = (before.first().copied().unwrap_or(wanted), true),
+
+            // A roster with two predecessors resolves a conflict, so neither of them was in force.
+            let predecessors = &roster.body().predecessors;
+            was_in_force = predecessors.len() != 2;
+            if let Some(predecessor) = predecessors.first() {
+                digest = *predecessor;
             }
         }
-        all.push(&self.founding);
-        all.reverse();
-        all
+
+        rosters.push(&self.founding);
+        rosters.reverse();
+        rosters
     }
 
     /// Hubs that are active in the effective roster, but not in all of the unresolved conflicting rosters.
@@ -232,6 +234,7 @@ impl RosterChain {
         if !self.is_disputed() {
             return Vec::new();
         }
+
         let effective = self.effective();
         let twins = self.newest();
         let ids = effective.active_hubs().map(|hub| hub.id);
@@ -245,6 +248,7 @@ impl RosterChain {
     pub fn check_first_contact(&self, named_by: &[(HubId, RosterDigest)], now: UnixSeconds) -> Result<(), ChainError> {
         let current = self.current();
         ensure(current.validity(now) == RosterValidity::Current, ChainError::Expired(current.version()))?;
+
         let active = current.active_hubs().count();
         let agreeing = current.active_hubs().filter(|hub| named_by.contains(&(hub.id, current.digest()))).count();
         if agreeing * 2 > active { Ok(()) } else { Err(ChainError::NoMajority { agreeing, active }) }
@@ -266,84 +270,6 @@ impl RosterChain {
     fn newest_accepted(&self) -> &Arc<VerifiedRoster> {
         self.later.last().map_or(&self.founding, SameVersionRosters::first)
     }
-
-    /// Replaces a known roster's quorum signatures with a rescue proof. Otherwise thieves of the officers' keys could sign the
-    /// rescue's body and then discard it through a conflict. A roster with a successor keeps its proof, which the successor relies
-    /// on.
-    fn accept_proof(
-        &mut self,
-        held: &VerifiedRoster,
-        signed: &SignedRoster,
-        now: UnixSeconds,
-        verifier: &dyn SignatureVerifier,
-    ) -> Result<RosterAcceptance, RosterError> {
-        let is_stronger = signed.rescue.is_some() && held.signed().rescue.is_none();
-        let Some(level) = self.unsettled_level(held.version()).filter(|_| is_stronger) else {
-            return Ok(RosterAcceptance::Known);
-        };
-        let rescued = Arc::new(self.verify_in_place(signed, now, verifier)?);
-        self.make_way_for_rescue(level);
-        self.later.get_mut(level).into_iter().for_each(|siblings| siblings.replace(&rescued));
-        Ok(RosterAcceptance::Rescued(rescued))
-    }
-
-    /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
-    fn has_room_for(&self, signed: &SignedRoster) -> bool {
-        let bytes: usize = self.iter().map(|roster| roster.signed()).chain([signed]).map(file_bytes).sum();
-        self.iter().count() < ROSTER_CHAIN_MAX && bytes <= ROSTER_CHAIN_BYTES_MAX
-    }
-
-    /// The index of `version` in `later`, unless a successor has already made that version final.
-    fn unsettled_level(&self, version: RosterVersion) -> Option<usize> {
-        if Some(version) <= self.before(self.newest_accepted()).map(|roster| roster.version()) {
-            return None;
-        }
-        self.later.iter().position(|siblings| siblings.first().version() == version)
-    }
-
-    /// Drops the versions after `level` if the old officers signed them: possibly stolen keys must not override a rescue roster.
-    fn make_way_for_rescue(&mut self, level: usize) {
-        let next = level.saturating_add(1);
-        let is_rescue = |roster: &Arc<VerifiedRoster>| roster.signed().rescue.is_some();
-        if self.later.get(next).is_some_and(|resolved| !resolved.iter().all(is_rescue)) {
-            self.later.truncate(next);
-        }
-    }
-
-    /// After a regular successor is accepted, drops the earlier conflicting rosters that no roster lists as a predecessor.
-    fn settle(&mut self) {
-        let named_by =
-            |siblings: &SameVersionRosters| siblings.iter().flat_map(|one| one.body().predecessors.clone()).collect();
-        let mut named: Vec<RosterDigest> = self.later.last().map_or_else(Vec::new, named_by);
-        for siblings in self.later.iter_mut().rev().skip(1) {
-            siblings.keep(&named);
-            if siblings.iter().all(|roster| roster.body().predecessors.len() == 1) {
-                return;
-            }
-            named = named_by(siblings);
-        }
-    }
-
-    /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years
-    /// later cannot change the chain.
-    fn accept_twin(&mut self, twin: Arc<VerifiedRoster>) -> RosterConflictEvidence {
-        let held = self.version(twin.version()).unwrap_or(&self.founding);
-        let evidence = RosterConflictEvidence::new(held.signed().clone(), twin.signed().clone());
-        let Some(level) = self.unsettled_level(twin.version()) else { return evidence };
-        if twin.signed().rescue.is_some() {
-            self.make_way_for_rescue(level);
-        }
-        let named: Vec<RosterDigest> = self.iter().flat_map(|roster| roster.body().predecessors.clone()).collect();
-        let siblings = self.later.get_mut(level);
-        siblings.into_iter().for_each(|siblings| siblings.add(Arc::clone(&twin), |digest| named.contains(digest)));
-        evidence
-    }
-}
-
-/// Upper bound on the encoded size of a signed roster.
-fn file_bytes(signed: &SignedRoster) -> usize {
-    let consents = signed.rescue.as_ref().map_or(0, |rescue| rescue.consents.len());
-    signed.body.len() + signed.signatures.len() * SIGNATURE_BYTES + consents * PROVEN_LEAF_BYTES_MAX + SIGNATURE_BYTES
 }
 
 impl RosterFile {

@@ -103,11 +103,13 @@ impl Contact {
         ensure(is_role(role), ContactError::Malformed("role"))?;
         ensure(is_name(name), ContactError::Malformed("name"))?;
         ensure(is_name(hours), ContactError::Malformed("hours"))?;
+
         let longest = phones.len().max(emails.len()).max(languages.len());
         ensure(longest <= CONTACT_LIST_MAX, ContactError::Malformed("list (too many entries)"))?;
         ensure(phones.iter().all(|phone| is_phone(phone)), ContactError::Malformed("telephone number"))?;
         ensure(emails.iter().all(|email| is_email(email)), ContactError::Malformed("e-mail address"))?;
         ensure(languages.iter().all(|language| is_language(language)), ContactError::Malformed("language"))?;
+
         if phones.is_empty() && emails.is_empty() { Err(ContactError::Unreachable) } else { Ok(()) }
     }
 }

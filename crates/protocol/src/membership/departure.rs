@@ -30,6 +30,7 @@ impl ProvenLeaf {
         if !hub.status.in_standing() || hub.current_log() != Some(log) {
             return Err(ProvenLeafError::NotAnActiveLog);
         }
+
         let opened = self.open(&roster.consortium(), log, |time| log.keys_at(time), verifier)?;
         match opened.share {
             PublicShare::Close(close) if opened.is_last => {

@@ -19,9 +19,11 @@ impl RosterChain {
         let mut body = before.body().clone();
         body.version = RosterVersion(self.current().version().0.saturating_add(1));
         body.consortium = Some(before.consortium());
+
         // Any two rosters prove the conflict. Include the first, because officers and CAs have already used it.
         body.predecessors = newest.iter().take(2).map(|roster| roster.digest()).collect();
         body.predecessors.sort_unstable();
+
         if newest.len() > 1 {
             // Suspend instead of removing, because the conflicting roster may be either genuine or malicious.
             let disputed = self.taken_out_by_twins();
@@ -30,16 +32,18 @@ impl RosterChain {
             }
             body.associates = self.associates();
         }
+
         body
     }
 
     /// Validates an unsigned roster as the next version. Officers' tools call this before signing.
     pub fn check_unsigned(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
         let body: RosterBody = codec::decode(body, ROSTER_BYTES_MAX)?;
-        let place = self.place(&body)?;
+        let position = self.place(&body)?;
         let expected = RosterVersion(self.current().version().0.saturating_add(1));
-        ensure(place.version() == expected, RosterError::Version { expected, found: body.version })?;
-        place.check(&body, now)?;
+        ensure(position.version() == expected, RosterError::Version { expected, found: body.version })?;
+
+        position.check(&body, now)?;
         Ok(body)
     }
 }

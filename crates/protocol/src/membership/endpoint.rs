@@ -16,14 +16,16 @@ impl FromStr for Endpoint {
     type Err = EndpointError;
 
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let wrong = || EndpointError(text.to_owned());
+        let error = || EndpointError(text.to_owned());
         let (address, network) = text.split_once('@').unwrap_or((text, DEFAULT_NETWORK));
-        let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+        let (host, port) = address.rsplit_once(':').ok_or_else(error)?;
         let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host = bracketed.unwrap_or(host);
-        let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(wrong)?;
+        let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(error)?;
+
+        // An IPv6 address must be in brackets, and nothing else may be.
         if !is_host(host) || !is_role(network) || host.contains(':') != bracketed.is_some() {
-            return Err(wrong());
+            return Err(error());
         }
         Ok(Self { network: network.to_owned(), host: host.to_owned(), port })
     }
@@ -71,7 +73,7 @@ mod tests {
             "2001:db8::1:7443",
             "[host]:1",
         ] {
-            assert!(bad.parse::<Endpoint>().is_err(), "{bad}");
+            assert_eq!(bad.parse::<Endpoint>(), Err(EndpointError(bad.to_owned())));
         }
     }
 }

@@ -157,7 +157,7 @@ impl EnrolmentRequest {
         Ok(codec::decode(bytes, ENROLMENT_BYTES_MAX)?)
     }
 
-    /// Checks form, age and every proof of possession.
+    /// Checks a hub's request to join: its form, its age, and that the hub holds each signing key that it lists.
     ///
     /// The embedded PKCS#10 request is checked by `cresset-pki`, not here.
     pub fn check(
@@ -172,8 +172,12 @@ impl EnrolmentRequest {
         }
         check_form(&body)?;
         check_age(body.created, now)?;
+
+        // The roster entry that would result must be valid too.
         let manifest = check_manifest(&body)?;
         check_newcomer(&hub_entry(&body, &manifest))?;
+
+        // Each key signs the whole request, so that nobody can enrol another party's key.
         let digest = request_digest(&self.body);
         let message = possession_bytes(&digest);
         let PossessionProofs { tls, authentication, log } = &self.possession;
@@ -183,6 +187,7 @@ impl EnrolmentRequest {
             ("log", manifest.value().keys.verify(verifier, &message, log)),
         ];
         check_possession(&proofs).map_err(EnrolmentError::Possession)?;
+
         Ok(CheckedEnrolment { body, manifest, digest })
     }
 }
@@ -223,35 +228,44 @@ impl CheckedEnrolment {
     pub fn check_against(&self, roster: &VerifiedRoster) -> Result<(), EnrolmentError> {
         let body = &self.body;
         let log = self.manifest();
-        let taken = |what| Err(EnrolmentError::Taken(what));
-        if roster.hub(&body.hub).is_some() {
-            return taken("hub id");
-        }
-        if roster.hub_by_domain(&body.domain).is_some_and(|hub| hub.status.in_standing()) {
-            return taken("domain");
-        }
-        if roster.log(&self.log_id()).is_some() || roster.log_by_origin(log.origin.as_str()).is_some() {
-            return taken("log");
-        }
-        if roster.hub_by_spki(&p384_spki_digest(&body.tls_key)).is_some() {
-            return taken("tls key");
-        }
-        let offered: Vec<_> = body.encryption_keys.iter().map(|key| &key.key).chain([&body.recovery_key]).collect();
+
+        ensure(roster.hub(&body.hub).is_none(), EnrolmentError::Taken("hub id"))?;
+
+        // Only the domain becomes free again when a hub leaves or is removed.
+        let is_domain_taken = roster.hub_by_domain(&body.domain).is_some_and(|hub| hub.status.in_standing());
+        ensure(!is_domain_taken, EnrolmentError::Taken("domain"))?;
+
+        let is_log_taken = roster.log(&self.log_id()).is_some() || roster.log_by_origin(log.origin.as_str()).is_some();
+        ensure(!is_log_taken, EnrolmentError::Taken("log"))?;
+
+        let is_tls_key_taken = roster.hub_by_spki(&p384_spki_digest(&body.tls_key)).is_some();
+        ensure(!is_tls_key_taken, EnrolmentError::Taken("tls key"))?;
+
         for hub in roster.hubs() {
-            if hub.authentication_key == body.authentication_key {
-                return taken("authentication key");
-            }
-            let held = hub.encryption_keys.iter().map(|key| &key.key).chain([&hub.recovery_key]);
-            if held.into_iter().any(|key| offered.contains(&key)) {
-                return taken("encryption key");
-            }
-            let mut periods = hub.logs.iter().flat_map(|log| &log.keys);
-            if periods.any(|p| p.keys.p384 == log.keys.p384 || p.keys.ml_dsa_65 == log.keys.ml_dsa_65) {
-                return taken("log key");
-            }
+            self.check_keys_differ_from(hub)?;
         }
+
         // Also reject keys that the roster uses for any other purpose.
         Ok(check_new_keys(roster.body(), &self.to_hub_entry())?)
+    }
+
+    /// Checks that the request repeats none of the authentication, encryption and log keys of `hub`.
+    fn check_keys_differ_from(&self, hub: &HubEntry) -> Result<(), EnrolmentError> {
+        let body = &self.body;
+        ensure(hub.authentication_key != body.authentication_key, EnrolmentError::Taken("authentication key"))?;
+
+        for key in hub.encryption_keys.iter().map(|entry| &entry.key).chain([&hub.recovery_key]) {
+            let is_repeated = *key == body.recovery_key || body.encryption_keys.iter().any(|entry| entry.key == *key);
+            ensure(!is_repeated, EnrolmentError::Taken("encryption key"))?;
+        }
+
+        let log_keys = &self.manifest().keys;
+        for period in hub.logs.iter().flat_map(|log| &log.keys) {
+            let is_repeated = period.keys.p384 == log_keys.p384 || period.keys.ml_dsa_65 == log_keys.ml_dsa_65;
+            ensure(!is_repeated, EnrolmentError::Taken("log key"))?;
+        }
+
+        Ok(())
     }
 
     /// The roster entry that the request asks for.
@@ -264,6 +278,7 @@ fn hub_entry(body: &EnrolmentBody, manifest: &Canonical<LogManifest>) -> HubEntr
     let log = manifest.value();
     let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
     let log = LogEntry { id: LogManifest::log_id(manifest), origin: log.origin.as_str().to_owned(), keys };
+
     HubEntry {
         id: body.hub,
         country: body.country,
@@ -287,7 +302,7 @@ fn request_digest(body: &[u8]) -> [u8; 32] {
 }
 
 fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), EnrolmentError> {
-    proof::check_age(created, now).map_err(|wrong| match wrong {
+    proof::check_age(created, now).map_err(|error| match error {
         RequestAgeError::Expired => EnrolmentError::Expired,
         RequestAgeError::FromTheFuture => EnrolmentError::FromTheFuture,
     })
@@ -303,18 +318,20 @@ fn check_manifest(body: &EnrolmentBody) -> Result<Canonical<LogManifest>, Enrolm
 
 /// Checks list limits and the rules that apply only to requests. Roster validation covers the rest.
 fn check_form(body: &EnrolmentBody) -> Result<(), EnrolmentError> {
-    let fits = !body.csr.is_empty()
+    let is_within_limits = !body.csr.is_empty()
         && body.csr.len() <= CERTIFICATE_BYTES_MAX
         && (1..=KEYS_PER_HUB_MAX).contains(&body.encryption_keys.len())
         && body.endpoints.len() <= ENDPOINTS_PER_HUB_MAX
         && body.evidence.len() <= EVIDENCE_MAX;
-    ensure(fits, EnrolmentError::Limits)?;
+    ensure(is_within_limits, EnrolmentError::Limits)?;
+
     if !is_domain(&body.domain) {
         return Err(EnrolmentError::Domain(body.domain.clone()));
     }
     if body.encryption_keys.first().is_some_and(|key| key.active_from > body.created) {
         return Err(EnrolmentError::NoKeyInForce);
     }
+
     if body.evidence.iter().any(|evidence| !is_name(&evidence.kind)) {
         return Err(EnrolmentError::Limits);
     }

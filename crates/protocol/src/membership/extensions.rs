@@ -67,6 +67,8 @@ impl RosterExtensions {
     pub fn of(body: &[u8]) -> Self {
         let entries = codec::map_entries(body).unwrap_or_default();
         let mut unknown = entries.range(RENEWAL_KEY..).map(|(key, value)| (*key, value.to_vec())).collect();
+
+        // Each valid field leaves `unknown`. A malformed one stays there, and so is passed on unchanged.
         let renewal = take(&mut unknown, RENEWAL_KEY, CertificateRenewal::is_valid);
         let history = take::<Vec<HistoryGrant>>(&mut unknown, HISTORY_KEY, |grants| {
             (1..=HUBS_MAX).contains(&grants.len()) && grants.is_sorted_by(|a, b| a.hub < b.hub)
@@ -74,6 +76,7 @@ impl RosterExtensions {
         let groups =
             take::<BTreeSet<GroupId>>(&mut unknown, HISTORY_GROUPS_KEY, |ids| (1..=GROUPS_MAX).contains(&ids.len()));
         let root = take(&mut unknown, ROOT_KEY, RootHandover::is_within_limits);
+
         Self {
             renewal,
             history: history.unwrap_or_default(),
@@ -89,14 +92,19 @@ impl RosterExtensions {
     /// `body` is not a canonical CBOR map.
     pub fn append_to(&self, body: &[u8]) -> Result<Vec<u8>, CodecError> {
         let mut fields = self.unknown.clone();
-        fields.extend(self.renewal.as_ref().map(|renewal| (RENEWAL_KEY, codec::encode(renewal))));
+        if let Some(renewal) = &self.renewal {
+            fields.insert(RENEWAL_KEY, codec::encode(renewal));
+        }
         if !self.history.is_empty() {
             fields.insert(HISTORY_KEY, codec::encode(&self.history));
         }
         if !self.history_groups.is_empty() {
             fields.insert(HISTORY_GROUPS_KEY, codec::encode(&self.history_groups));
         }
-        fields.extend(self.root.as_ref().map(|handover| (ROOT_KEY, codec::encode(handover))));
+        if let Some(handover) = &self.root {
+            fields.insert(ROOT_KEY, codec::encode(handover));
+        }
+
         let mut entries = codec::map_entries(body)?;
         entries.retain(|key, _| *key <= PARTNERS_KEY);
         entries.extend(fields.iter().map(|(key, value)| (*key, value.as_slice())));

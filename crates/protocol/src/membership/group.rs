@@ -63,21 +63,28 @@ pub fn plan_stanzas(
     document: &GroupDocument,
     at: UnixSeconds,
 ) -> Result<Vec<StanzaPlan>, GroupDocumentError> {
-    let in_standing = || body.hubs.iter().filter(|hub| hub.status.in_standing());
-    if let Some(stranger) = document.members.iter().find(|id| !in_standing().any(|hub| hub.id == **id)) {
-        return Err(GroupDocumentError::UnknownMember(*stranger));
+    let current_hubs: Vec<&HubEntry> = body.hubs.iter().filter(|hub| hub.status.in_standing()).collect();
+    for member in &document.members {
+        if !current_hubs.iter().any(|hub| hub.id == *member) {
+            return Err(GroupDocumentError::UnknownMember(*member));
+        }
     }
     document.check_members(body)?;
+
+    // Hubs outside the group get a stanza too, so that the document does not reveal its members.
     let mut plan = Vec::new();
-    for hub in in_standing() {
+    for hub in current_hubs {
         let key = hub.encryption_key_at(at).ok_or(GroupDocumentError::NoKey(hub.id))?;
         let entitled = document.members.contains(&hub.id);
         plan.push(StanzaPlan { recipient: StanzaRecipient::Hub(hub.id), key: key.key.clone(), entitled });
     }
+
+    // Officers may read the document of every group.
     for officer in &body.officers {
         let recipient = StanzaRecipient::Officer(officer.role.clone());
         plan.push(StanzaPlan { recipient, key: officer.encryption.clone(), entitled: true });
     }
+
     Ok(plan)
 }
 
@@ -125,8 +132,10 @@ impl GroupDocument {
     /// # Errors
     /// [`GroupDocumentError::RefusedMember`] with the first one.
     pub fn check_members(&self, body: &RosterBody) -> Result<(), GroupDocumentError> {
-        let refused = body.hubs.iter().find(|hub| self.members.contains(&hub.id) && self.refuses(hub));
-        refused.map_or(Ok(()), |hub| Err(GroupDocumentError::RefusedMember(hub.domain.clone())))
+        match body.hubs.iter().find(|hub| self.members.contains(&hub.id) && self.refuses(hub)) {
+            Some(hub) => Err(GroupDocumentError::RefusedMember(hub.domain.clone())),
+            None => Ok(()),
+        }
     }
 
     /// Commitment in the roster: digest of the canonical document, whose salt hides it.
@@ -160,6 +169,7 @@ impl GroupDocument {
         if padded.len() != PLAINTEXT_BYTES || zeros.iter().any(|byte| *byte != 0) {
             return Err(GroupDocumentError::Padding);
         }
+
         let document: Self = codec::decode(bytes, PLAINTEXT_BYTES)?;
         if document.commitment() != entry.commitment || document.id != entry.id || document.version != entry.version {
             return Err(GroupDocumentError::Commitment);

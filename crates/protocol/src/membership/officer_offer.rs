@@ -84,6 +84,7 @@ impl OfficerOffer {
             return Err(OfferError::Role(body.officer.role));
         }
         check_age(body.created, now).map_err(|_| OfferError::Age)?;
+
         let message = domain::OFFICER.message(&[&self.body]);
         if body.officer.keys.verify(verifier, &message, &self.signatures) {
             Ok(body)

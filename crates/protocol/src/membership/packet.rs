@@ -172,9 +172,8 @@ mod tests {
         let mut truncated = packet([1]).to_bytes();
         truncated.pop();
         let oversized = packet(0..=u16::try_from(PACKET_PARTS_MAX).unwrap()).to_bytes();
-        for bytes in [truncated, oversized] {
-            assert!(Packet::has_header(&bytes));
-            assert!(Packet::from_bytes(&bytes).is_err());
-        }
+        assert!(Packet::has_header(&truncated) && Packet::has_header(&oversized));
+        assert!(matches!(Packet::from_bytes(&truncated), Err(CodecError::NotCanonical { .. })));
+        assert!(matches!(Packet::from_bytes(&oversized), Err(CodecError::Shape(_))));
     }
 }

@@ -20,5 +20,8 @@ pub(super) fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), Re
 
 /// The first key whose possession is not proven, if there is one.
 pub(super) fn check_possession(proofs: &[(&'static str, bool)]) -> Result<(), &'static str> {
-    proofs.iter().find(|(_, verifies)| !verifies).map_or(Ok(()), |(key, _)| Err(key))
+    for &(key_name, is_proven) in proofs {
+        ensure(is_proven, key_name)?;
+    }
+    Ok(())
 }

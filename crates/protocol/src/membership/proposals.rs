@@ -96,34 +96,52 @@ impl ProposalMessage {
         codec::encode(self)
     }
 
-    /// Lists the sender's parts and rosters, and includes as many of those that `other` does not list as fit.
+    /// Builds the reply to `other`. It lists the digests of all our parts and rosters, and carries those that
+    /// `other` lacks, up to the size limit. The rest follows in the next message.
     pub fn reply_to<'a>(
         other: &Self,
         parts: impl IntoIterator<Item = (PartDigest, &'a PacketPart)>,
         chain: Option<&RosterChain>,
     ) -> Self {
         let mut message = Self::default();
-        let mut total = 0_usize;
-        let mut fits = |bytes: usize| {
-            total = total.saturating_add(bytes);
-            total <= CONTENT_BYTES_MAX
-        };
-        for roster in chain.into_iter().flat_map(|chain| chain.iter()) {
-            message.known_rosters.insert(roster.digest());
-            if !other.known_rosters.contains(&roster.digest()) && fits(codec::encode(roster.signed()).len()) {
-                message.rosters.push(roster.signed().clone());
+        let mut budget = ContentBudget::default();
+
+        if let Some(chain) = chain {
+            for roster in chain.iter() {
+                message.known_rosters.insert(roster.digest());
+                let is_missing = !other.known_rosters.contains(&roster.digest());
+                if is_missing && budget.try_spend(codec::encode(roster.signed()).len()) {
+                    message.rosters.push(roster.signed().clone());
+                }
             }
         }
+
         let mut parts: Vec<_> = parts.into_iter().filter(|(_, part)| CARRIED_KINDS.contains(&part.kind)).collect();
         // Small parts first, so that no proposal arrives without the signature for which it is kept.
         parts.sort_by_key(|(_, part)| part.bytes.len());
         for (digest, part) in parts {
             message.known_parts.insert(digest);
-            if !other.known_parts.contains(&digest) && fits(part.bytes.len()) {
+            let is_missing = !other.known_parts.contains(&digest);
+            if is_missing && budget.try_spend(part.bytes.len()) {
                 message.parts.push(part.clone());
             }
         }
+
         message
+    }
+}
+
+/// Counts the rosters and parts of one message against [`CONTENT_BYTES_MAX`].
+#[derive(Default)]
+struct ContentBudget {
+    spent_bytes: usize,
+}
+
+impl ContentBudget {
+    /// Returns whether `bytes` more fit. After one refusal nothing fits, so the rosters in a message have no gap.
+    fn try_spend(&mut self, bytes: usize) -> bool {
+        self.spent_bytes = self.spent_bytes.saturating_add(bytes);
+        self.spent_bytes <= CONTENT_BYTES_MAX
     }
 }
 

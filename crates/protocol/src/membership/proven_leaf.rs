@@ -34,9 +34,11 @@ impl ProvenLeaf {
     ) -> Result<OpenedLeaf, ProvenLeafError> {
         let proof = ProofFile::parse(&self.proof)?;
         proof.verify()?;
+
         let (_, signed_at) = SignedCheckpoint::claims(&proof.note)?;
         let keys = keys(signed_at).ok_or(ProvenLeafError::Outdated)?;
         let signed = SignedCheckpoint::open(&proof.note, &Origin::parse(&log.origin)?, keys, verifier)?;
+
         self.opening.check(consortium, &self.log, &proof.leaf)?;
         let share = PublicShare::decode(&proof.leaf, &self.log, &self.opening.share)?;
         Ok(OpenedLeaf { share, is_last: proof.index.0.saturating_add(1) == signed.checkpoint.size.0 })

@@ -159,10 +159,12 @@ impl RenewalRequest {
         }
         let hub = in_standing(roster, &body.hub)?;
         check_age(body.created, now).map_err(|_| RenewalError::Age)?;
+
         let is_listed = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key));
         if !is_listed(&body.tls_key) && !body.next_tls_key.as_ref().is_some_and(is_listed) {
             return Err(RenewalError::TlsKey);
         }
+
         self.check_possession(hub, &body, verifier)?;
         Ok(body)
     }
@@ -179,12 +181,14 @@ impl RenewalRequest {
         if !hub.tls_keys.contains(&p384_spki_digest(&body.tls_key)) {
             return Err(RenewalError::TlsKey);
         }
+
         check_identity(roster, hub, &body)?;
         check_log(hub, body.log.as_ref())?;
         check_encryption(hub, &body.encryption_keys)?;
         Ok(CheckedRenewal { body })
     }
 
+    /// Checks that the request is signed by the hub's current keys, and by each new key that it lists.
     fn check_possession(
         &self,
         hub: &HubEntry,
@@ -193,24 +197,30 @@ impl RenewalRequest {
     ) -> Result<(), RenewalError> {
         let message = signing_bytes(&self.body);
         let possession = &self.possession;
-        let log = |next: &NextLogKeys, proof: &LogSignatures| next.keys.verify(verifier, &message, proof);
-        let next_tls = |key: &P384PublicKey, proof: &P384Signature| verifier.verify_p384(key, &message, proof);
+
+        let tls = verifier.verify_p384(&body.tls_key, &message, &possession.tls);
+        let next_tls = each_proven(&body.next_tls_key, &possession.next_tls, |key, proof| {
+            verifier.verify_p384(key, &message, proof)
+        });
         let next_authentication =
-            |key: &MlDsa65PublicKey, proof: &MlDsa65Signature| verifier.verify_ml_dsa_65(key, &message, proof);
+            each_proven(&body.next_authentication_key, &possession.next_authentication, |key, proof| {
+                verifier.verify_ml_dsa_65(key, &message, proof)
+            });
+
         // Once the roster lists the next authentication key, the proof of that key is sufficient.
-        let is_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
+        let is_next_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
+        let authentication =
+            is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &possession.authentication);
+
+        let log = each_proven(&body.log, &possession.log, |next, proof| next.keys.verify(verifier, &message, proof));
+
+        // The error names the first key whose proof failed.
         let proofs = [
-            ("tls", verifier.verify_p384(&body.tls_key, &message, &possession.tls)),
-            ("next tls", each_proven(&body.next_tls_key, &possession.next_tls, next_tls)),
-            (
-                "next authentication",
-                each_proven(&body.next_authentication_key, &possession.next_authentication, next_authentication),
-            ),
-            (
-                "authentication",
-                is_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &possession.authentication),
-            ),
-            ("log", each_proven(&body.log, &possession.log, log)),
+            ("tls", tls),
+            ("next tls", next_tls),
+            ("next authentication", next_authentication),
+            ("authentication", authentication),
+            ("log", log),
         ];
         check_possession(&proofs).map_err(RenewalError::Possession)
     }
@@ -235,6 +245,7 @@ fn check_identity(roster: &VerifiedRoster, hub: &HubEntry, body: &RenewalBody) -
     if body.next_tls_key.as_ref() == Some(&body.tls_key) || holder.is_some_and(|holder| holder.id != hub.id) {
         return Err(RenewalError::InUse("TLS key"));
     }
+
     let next = body.next_authentication_key.as_ref();
     if roster.hubs().iter().any(|hub| next == Some(&hub.authentication_key)) {
         return Err(RenewalError::InUse("authentication key"));
@@ -268,21 +279,24 @@ impl CheckedRenewal {
     /// Detects a stale request: applying it would remove a TLS key that the roster gained after the request was created.
     pub fn ends_newer_key(&self, chain: &RosterChain) -> bool {
         let roster = chain.effective();
-        let stays = self.tls_keys();
-        let lists = |roster: &VerifiedRoster, key: &SpkiDigest| {
-            roster.hub(&self.body.hub).is_some_and(|hub| hub.tls_keys.contains(key))
-        };
-        let is_newer = |key: &SpkiDigest| {
-            let first = chain.in_force().into_iter().find(|roster| lists(roster, key));
-            first.is_some_and(|first| first.body().issued >= self.body.created)
-        };
-        let listed = roster.hub(&self.body.hub).map_or(&[][..], |hub| hub.tls_keys.as_slice());
-        listed.iter().any(|key| !stays.contains(key) && is_newer(key))
+        let Some(hub) = roster.hub(&self.body.hub) else { return false };
+
+        let retained_keys = self.tls_keys();
+        hub.tls_keys.iter().any(|key| !retained_keys.contains(key) && self.is_older_than_key(key, chain))
+    }
+
+    /// Whether this request already existed when a roster first listed the hub's TLS key `key`.
+    fn is_older_than_key(&self, key: &SpkiDigest, chain: &RosterChain) -> bool {
+        for roster in chain.in_force() {
+            if roster.hub(&self.body.hub).is_some_and(|hub| hub.tls_keys.contains(key)) {
+                return roster.body().issued >= self.body.created;
+            }
+        }
+        false
     }
 
     fn tls_keys(&self) -> Vec<SpkiDigest> {
-        let keys = [Some(&self.body.tls_key), self.body.next_tls_key.as_ref()];
-        keys.into_iter().flatten().map(p384_spki_digest).collect()
+        std::iter::once(&self.body.tls_key).chain(&self.body.next_tls_key).map(p384_spki_digest).collect()
     }
 
     /// Adds the new keys to the hub's entry. Log keys change at `changeover`, which must leave time to distribute the roster. New
@@ -293,12 +307,16 @@ impl CheckedRenewal {
         if let Some(next) = &self.body.next_authentication_key {
             hub.authentication_key = next.clone();
         }
-        if let Some((next, log)) = self.body.log.as_ref().zip(hub.logs.last_mut()) {
+
+        if let Some(next) = &self.body.log
+            && let Some(log) = hub.logs.last_mut()
+        {
             if let Some(current) = log.keys.last_mut() {
                 current.until = Some(changeover);
             }
             log.keys.push(LogKeyPeriod { from: changeover, until: None, keys: next.keys.clone() });
         }
+
         if let Some(first) = self.body.encryption_keys.first() {
             hub.encryption_keys.retain(|key| key.active_from < first.active_from);
         }

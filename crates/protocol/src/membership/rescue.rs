@@ -10,10 +10,11 @@ use super::proven_leaf::ProvenLeafError;
 pub use super::roster::{Consent, RescueProof, RootEndorsement};
 use super::roster::{HubStatus, ProvenLeaf};
 use super::snapshot::VerifiedRoster;
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::hash::sha256;
 use crate::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
-use crate::log::public::{PublicShare, RosterShare};
+use crate::log::public::PublicShare;
 use crate::signing::SignatureVerifier;
 
 pub use self::{RescueProof as Rescue, RootEndorsement as Endorsement}; // former names
@@ -27,7 +28,8 @@ pub fn rescue_signing_bytes(consortium: &ConsortiumId, version: RosterVersion, d
 }
 
 impl RescueProof {
-    /// Checks the agreement of root key and hubs to the version with this digest, as the successor of `before`.
+    /// Verifies that the root key and more than half of the active hubs accept the roster with this `version` and
+    /// `digest` as the successor of `before`.
     pub(super) fn verify(
         &self,
         before: &VerifiedRoster,
@@ -36,21 +38,22 @@ impl RescueProof {
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RescueError> {
         self.endorsement.verify(before, version, digest, verifier)?;
-        let mut last = None;
+
+        // Strictly ascending order ensures that no log is counted twice.
+        let mut previous_log = None;
         for consent in &self.consents {
-            if last >= Some(consent.log) {
+            if previous_log.is_some_and(|previous| previous >= consent.log) {
                 return Err(RescueError::Order);
             }
-            last = Some(consent.log);
+            previous_log = Some(consent.log);
             consent.agrees_to(before, digest, verifier)?;
         }
+
         // Each hub has one current log, so distinct logs mean distinct hubs.
         let agreeing = self.consents.len();
         let active = before.active_hubs().count();
-        if active < RESCUE_HUBS_MIN {
-            return Err(RescueError::FewHubs(active));
-        }
-        if agreeing * 2 > active { Ok(()) } else { Err(RescueError::NoMajority { agreeing, active }) }
+        ensure(active >= RESCUE_HUBS_MIN, RescueError::FewHubs(active))?;
+        ensure(agreeing * 2 > active, RescueError::NoMajority { agreeing, active })
     }
 }
 
@@ -69,6 +72,7 @@ impl RootEndorsement {
         if sha256(&[&self.root_certificate]) != before.body().root_certificate {
             return Err(RescueError::RootCertificate);
         }
+
         let key = p384_key_of_pinned(&self.root_certificate).ok_or(RescueError::RootCertificate)?;
         let message = rescue_signing_bytes(&before.consortium(), version, digest);
         if verifier.verify_p384(&key, &message, &self.signature) { Ok(()) } else { Err(RescueError::RootSignature) }
@@ -89,6 +93,8 @@ impl ProvenLeaf {
         self.check(before, digest, verifier).map_err(|fault| RescueError::Consent { log: self.log, fault })
     }
 
+    /// Verifies that this leaf is in the current log of an active hub, and names `digest` as the successor of the
+    /// roster `before`.
     fn check(
         &self,
         before: &VerifiedRoster,
@@ -99,19 +105,20 @@ impl ProvenLeaf {
         if hub.status != HubStatus::Active || hub.current_log() != Some(log) {
             return Err(ProvenLeafError::NotAnActiveLog);
         }
+
         // Accept only the newest keys, because retired keys could sign a backdated checkpoint.
-        let newest = |time: UnixSeconds| {
-            let newest = log.keys.last().filter(|period| period.covers(time) && time >= before.body().issued);
-            newest.map(|period| &period.keys)
+        let keys_at = |time: UnixSeconds| match log.keys.last() {
+            Some(newest) if newest.covers(time) && time >= before.body().issued => Some(&newest.keys),
+            _ => None,
         };
-        match self.open(&before.consortium(), log, newest, verifier)?.share {
-            PublicShare::Roster(RosterShare { version, digest: held, successor, .. })
-                if (version, held, successor) == (before.version(), before.digest(), Some(*digest)) =>
-            {
-                Ok(())
-            }
-            _ => Err(ProvenLeafError::OtherVersion),
-        }
+        let leaf = self.open(&before.consortium(), log, keys_at, verifier)?;
+
+        let PublicShare::Roster(consent) = leaf.share else {
+            return Err(ProvenLeafError::OtherVersion);
+        };
+        let names_predecessor = consent.version == before.version() && consent.digest == before.digest();
+        let names_successor = consent.successor == Some(*digest);
+        ensure(names_predecessor && names_successor, ProvenLeafError::OtherVersion)
     }
 }
 

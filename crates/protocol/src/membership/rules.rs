@@ -22,13 +22,17 @@ pub use self::RosterBodyError as RosterFault; // former name
 /// Validates a roster body: format, order, limits, uniqueness, quorum and founding rules.
 pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
     check_frame(body)?;
+    check_lineage(body)?;
     check_officers(body)?;
+
     ascending(body.hubs.iter().map(|hub| hub.id), "hubs")?;
     body.hubs.iter().try_for_each(check_hub)?;
+
     // No key may be used twice, even for different purposes.
     SeenKeys::default().body(body)?;
     check_domains(body)?;
     check_countries(body)?;
+
     check_associates(body)?;
     check_groups(body)
 }
@@ -81,25 +85,33 @@ impl HubStatus {
     }
 }
 
+/// Checks the roster's name, lifetime, suites and protocol versions, and the order of its predecessors.
 fn check_frame(body: &RosterBody) -> Result<(), RosterBodyError> {
     well_formed("name", &body.name, is_name)?;
-    let life = body.expires.0.saturating_sub(body.issued.0);
-    ensure((1..=ROSTER_LIFETIME_SECONDS_MAX).contains(&life), RosterBodyError::Lifetime)?;
+    let lifetime = body.expires.0.saturating_sub(body.issued.0);
+    ensure((1..=ROSTER_LIFETIME_SECONDS_MAX).contains(&lifetime), RosterBodyError::Lifetime)?;
+
     ensure(!body.suites.is_empty(), RosterBodyError::Missing("suites"))?;
     ascending(body.suites.iter(), "suites")?;
     ascending(body.predecessors.iter(), "predecessors")?;
     if body.versions.min == 0 || body.versions.min > body.versions.max {
         return Err(RosterBodyError::ProtocolVersions);
     }
-    let founding = body.version.0 == 0;
-    let alone = body.hubs.is_empty() && body.associates.is_empty();
-    let bare = alone && body.groups.is_empty() && body.policy.is_none() && body.exceptions.is_empty();
-    match (founding, &body.consortium, body.predecessors.len()) {
-        (true, None, 0) if bare => Ok(()),
-        (true, ..) => Err(RosterBodyError::Founding),
-        (false, Some(_), 1 | 2) => Ok(()),
-        (false, ..) => Err(RosterBodyError::Lineage),
+    Ok(())
+}
+
+/// Checks that version 0 has no history or members, and that every later version names its consortium and predecessors.
+fn check_lineage(body: &RosterBody) -> Result<(), RosterBodyError> {
+    if body.version.0 > 0 {
+        // A roster that resolves a conflict has two predecessors.
+        let has_predecessors = matches!(body.predecessors.len(), 1 | 2);
+        return ensure(body.consortium.is_some() && has_predecessors, RosterBodyError::Lineage);
     }
+
+    let has_no_history = body.consortium.is_none() && body.predecessors.is_empty();
+    let has_no_members = body.hubs.is_empty() && body.associates.is_empty() && body.groups.is_empty();
+    let has_no_rules = body.policy.is_none() && body.exceptions.is_empty();
+    ensure(has_no_history && has_no_members && has_no_rules, RosterBodyError::Founding)
 }
 
 fn check_officers(body: &RosterBody) -> Result<(), RosterBodyError> {
@@ -107,10 +119,13 @@ fn check_officers(body: &RosterBody) -> Result<(), RosterBodyError> {
     limit(officers, OFFICERS_MAX, "officers")?;
     ascending(body.officers.iter().map(|officer| &officer.role), "officers")?;
     body.officers.iter().try_for_each(|officer| well_formed("role", &officer.role, is_role))?;
+
+    // A quorum must be a majority, so that any two quorums share an officer.
     let quorum = body.quorum as usize;
     if quorum * 2 <= officers || quorum > officers {
         return Err(RosterBodyError::Quorum { quorum: body.quorum, officers });
     }
+
     let distinct: BTreeSet<_> = body.officers.iter().map(|officer| &officer.keys.ml_dsa_87).collect();
     if distinct.len() == officers { Ok(()) } else { Err(RosterBodyError::Reused("officer key")) }
 }
@@ -119,6 +134,7 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
     well_formed("domain", &hub.domain, is_domain)?;
     limit(hub.roles.len(), ROLES_PER_HUB_MAX, "roles")?;
     hub.roles.iter().try_for_each(|role| well_formed("role", role, is_role))?;
+
     limit(hub.endpoints.len(), ENDPOINTS_PER_HUB_MAX, "endpoints")?;
     for endpoint in &hub.endpoints {
         well_formed("network", &endpoint.network, is_role)?;
@@ -127,11 +143,13 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
             return Err(RosterBodyError::Syntax { what: "endpoint", value });
         }
     }
+
     at_least_one(hub.tls_keys.len(), "tls keys")?;
     ascending(hub.tls_keys.iter(), "tls keys")?;
     at_least_one(hub.encryption_keys.len(), "encryption keys")?;
     ascending(hub.encryption_keys.iter().map(|key| key.period), "encryption keys")?;
     ascending(hub.encryption_keys.iter().map(|key| key.active_from), "encryption keys")?;
+
     check_logs(hub)
 }
 
@@ -143,6 +161,7 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
         origins.push(origin.map_err(|_| RosterBodyError::Syntax { what: "origin", value: log.origin.clone() })?);
         check_periods(log)?;
     }
+
     ascending(origins.iter().map(Origin::generation), "logs")?;
     match origins.last() {
         Some(origin) if origin.domain() == hub.domain => Ok(()),
@@ -228,12 +247,14 @@ fn check_countries(body: &RosterBody) -> Result<(), RosterBodyError> {
         let country = exception_country(text);
         excepted.insert(country.ok_or_else(|| RosterBodyError::Syntax { what: "exception", value: text.clone() })?);
     }
+
     let mut active: BTreeMap<Country, HubId> = BTreeMap::new();
     for hub in body.hubs.iter().filter(|hub| hub.status == HubStatus::Active) {
         if active.insert(hub.country, hub.id).is_some() && !excepted.contains(&hub.country) {
             return Err(RosterBodyError::CountryTwice(hub.country));
         }
     }
+
     limit(body.hubs.len(), HUBS_MAX, "hubs")
 }
 
@@ -252,6 +273,7 @@ fn check_associates(body: &RosterBody) -> Result<(), RosterBodyError> {
 fn check_groups(body: &RosterBody) -> Result<(), RosterBodyError> {
     limit(body.groups.len(), GROUPS_MAX, "groups")?;
     ascending(body.groups.iter().map(|group| group.id), "groups")?;
+
     let expected = document_len(stanza_count(body));
     for group in &body.groups {
         if group.version == 0 || group.document.len() != expected {

@@ -72,6 +72,7 @@ impl VerifiedRoster {
                 by_origin.insert(log.origin.clone(), (index, position));
             }
         }
+
         let extensions = RosterExtensions::of(&signed.body);
         Self { body, extensions, signed, digest, consortium, by_spki, by_log, by_origin }
     }
@@ -89,6 +90,11 @@ impl VerifiedRoster {
     /// The encoded body and its signatures.
     pub fn signed(&self) -> &SignedRoster {
         &self.signed
+    }
+
+    /// Whether a rescue proof authorises this roster, instead of a quorum of the previous officers.
+    pub(super) fn is_rescue(&self) -> bool {
+        self.signed.rescue.is_some()
     }
 
     /// Digest of the body.
@@ -188,6 +194,7 @@ impl VerifiedRoster {
             let first = hubs.next().ok_or_else(unknown)?;
             return if hubs.next().is_none() { Ok(first) } else { Err(FindHubError::Ambiguous(country)) };
         }
+
         if let Ok(id) = HubId::from_hex(text) {
             return self.hub(&id).ok_or_else(unknown);
         }
@@ -212,24 +219,35 @@ impl VerifiedRoster {
     /// Warnings for operators and officers about this roster.
     pub fn warnings(&self, now: UnixSeconds) -> Vec<RosterWarning> {
         let mut warnings = Vec::new();
+
         let mut countries = BTreeSet::new();
         for hub in self.active_hubs() {
             if !countries.insert(hub.country) {
                 warnings.push(RosterWarning::CountryTwice(hub.country));
             }
-            let last = hub.encryption_keys.last().map_or(UnixSeconds(0), |key| key.active_from);
-            if last < now && hub.encryption_keys.len() > 1 {
-                warnings.push(RosterWarning::LastEncryptionKey(hub.id, last));
+
+            // The hub has rotated to the last of its listed keys, and has none left to rotate to.
+            if let [_, .., last_key] = hub.encryption_keys.as_slice()
+                && last_key.active_from < now
+            {
+                warnings.push(RosterWarning::LastEncryptionKey(hub.id, last_key.active_from));
             }
+
             if hub.vet_again.is_some_and(|due| due <= now) {
                 warnings.push(RosterWarning::VettingDue(hub.domain.clone()));
             }
         }
-        let due = self.body.associates.iter().filter(|associate| associate.vet_again <= now);
-        warnings.extend(due.map(|associate| RosterWarning::VettingDue(associate.name.clone())));
+
+        for associate in &self.body.associates {
+            if associate.vet_again <= now {
+                warnings.push(RosterWarning::VettingDue(associate.name.clone()));
+            }
+        }
+
         if countries.len() < COUNTRIES_MIN {
             warnings.push(RosterWarning::FewCountries(countries.len()));
         }
+
         warnings
     }
 
@@ -254,8 +272,10 @@ impl HubEntry {
 
     /// Ends the open key period of the current log at `at`, but at least one second after the period began.
     pub(super) fn end_log_keys(&mut self, at: UnixSeconds) {
-        if let Some(open) = self.logs.last_mut().and_then(|log| log.keys.last_mut()) {
-            open.until = open.until.or(Some(at.max(UnixSeconds(open.from.0.saturating_add(1)))));
+        let Some(period) = self.logs.last_mut().and_then(|log| log.keys.last_mut()) else { return };
+        if period.until.is_none() {
+            let earliest_end = UnixSeconds(period.from.0.saturating_add(1));
+            period.until = Some(at.max(earliest_end));
         }
     }
 

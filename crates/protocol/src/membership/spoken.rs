@@ -41,9 +41,11 @@ pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
     if let Ok(id) = ConsortiumId::from_hex(&compact.to_ascii_lowercase()) {
         return Ok(id);
     }
+
     if compact.is_empty() || !compact.bytes().all(|digit| digit.is_ascii_digit()) {
         return Err(SpokenIdError::NotAnId);
     }
+
     let mut id = Vec::with_capacity(2 * GROUPS);
     for (place, digits) in (1..).zip(compact.as_bytes().chunks(GROUP_DIGITS)) {
         let text = std::str::from_utf8(digits).unwrap_or_default();
@@ -51,6 +53,7 @@ pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
         let value = value.filter(|value| group(place, *value) == text).ok_or(SpokenIdError::Group(place))?;
         id.extend(value.to_be_bytes());
     }
+
     ConsortiumId::try_from(id.as_slice()).map_err(|_| SpokenIdError::Length(id.len() / 2))
 }
 

@@ -57,7 +57,7 @@ impl SuccessionRequest {
         Ok(codec::decode(bytes, STATEMENT_BYTES_MAX)?)
     }
 
-    /// Checks manifest, age and signatures against the roster that knows the hub.
+    /// Checks a member hub's request to replace its log with a new one: the manifest, its age and its signatures.
     pub fn check(
         &self,
         roster: &VerifiedRoster,
@@ -69,23 +69,37 @@ impl SuccessionRequest {
         if log.consortium != roster.consortium() {
             return Err(SuccessionError::Consortium { expected: roster.consortium(), found: log.consortium });
         }
-        let hub = roster.hub(&log.hub).filter(|hub| hub.status.in_standing());
-        let hub = hub.ok_or(SuccessionError::UnknownHub(log.hub))?;
-        let before = log.prologue.clone().filter(|_| log.is_coherent()).ok_or(SuccessionError::Generation)?;
-        let continues =
-            hub.current_log().is_some_and(|last| last.id == before.log && last.origin == before.origin.as_str());
-        if !continues || log.origin.domain() != hub.domain {
-            return Err(SuccessionError::Generation);
-        }
+
+        let hub = match roster.hub(&log.hub) {
+            Some(hub) if hub.status.in_standing() => hub,
+            _ => return Err(SuccessionError::UnknownHub(log.hub)),
+        };
+        let before = check_continues_current_log(log, hub)?;
         check_age(log.created, now).map_err(|_| SuccessionError::Age)?;
+
+        // The key from the roster proves who asks. The new log's keys prove that the hub holds them.
         let message = Self::signing_bytes(&self.manifest);
         let proofs = [
             ("authentication", verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &self.authentication)),
             ("log", log.keys.verify(verifier, &message, &self.log)),
         ];
         check_possession(&proofs).map_err(SuccessionError::Possession)?;
+
         Ok(CheckedSuccession { manifest, before })
     }
+}
+
+/// Checks that `manifest` describes the next generation of the hub's current log, and returns where that log ends.
+fn check_continues_current_log(manifest: &LogManifest, hub: &HubEntry) -> Result<PreviousGeneration, SuccessionError> {
+    let previous = manifest.prologue.as_ref().ok_or(SuccessionError::Generation)?;
+    let current = hub.current_log().ok_or(SuccessionError::Generation)?;
+
+    let names_current_log = current.id == previous.log && current.origin == previous.origin.as_str();
+    if !manifest.is_coherent() || !names_current_log || manifest.origin.domain() != hub.domain {
+        return Err(SuccessionError::Generation);
+    }
+
+    Ok(previous.clone())
 }
 
 impl CheckedSuccession {

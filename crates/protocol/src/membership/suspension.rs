@@ -60,13 +60,19 @@ pub struct SignedSuspension {
 /// A digest with which peers compare their known exclusions: `suspensions` (in any order) and the hubs deactivated by conflicting
 /// rosters (`taken_out`, sorted). `None` if there are neither.
 pub fn standing_digest(suspensions: &[SignedSuspension], taken_out: Option<&[HubId]>) -> Option<[u8; 32]> {
-    let mut all: Vec<[u8; 32]> = suspensions.iter().map(|one| domain::STANDING.digest(&[&one.body])).collect();
-    // The prefix cannot collide with an encoded suspension.
-    let twins =
-        |hubs: &[HubId]| domain::STANDING.digest(&[b"twins", &hubs.iter().flat_map(|hub| hub.0).collect::<Vec<_>>()]);
-    all.extend(taken_out.map(twins));
-    all.sort_unstable();
-    (!all.is_empty()).then(|| domain::STANDING.digest(&[all.as_flattened()]))
+    let mut digests: Vec<[u8; 32]> =
+        suspensions.iter().map(|suspension| domain::STANDING.digest(&[&suspension.body])).collect();
+    if let Some(hubs) = taken_out {
+        let hub_ids: Vec<u8> = hubs.iter().flat_map(|hub| hub.0).collect();
+        // The prefix cannot collide with an encoded suspension.
+        digests.push(domain::STANDING.digest(&[b"twins", &hub_ids]));
+    }
+    if digests.is_empty() {
+        return None;
+    }
+
+    digests.sort_unstable();
+    Some(domain::STANDING.digest(&[digests.as_flattened()]))
 }
 
 /// A suspension whose officer, hub, term and signature have been checked.
@@ -126,12 +132,15 @@ impl SignedSuspension {
         let body: SuspensionBody = codec::decode(&self.body, STATEMENT_BYTES_MAX)?;
         let roster = chain.by_digest(&body.roster).ok_or(SuspensionError::UnknownRoster(body.roster))?;
         self.check_officer(&body, roster, verifier)?;
+
         ensure(body.consortium == roster.consortium(), SuspensionError::Consortium)?;
         ensure(roster.hub(&body.hub).is_some(), SuspensionError::UnknownHub(body.hub))?;
         ensure(is_reason(&body.reason), SuspensionError::Reason)?;
+
         let term = body.until.0.saturating_sub(body.issued.0);
         ensure((1..=SUSPENSION_SECONDS_MAX).contains(&term), SuspensionError::Term)?;
         ensure(body.issued.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), SuspensionError::FromTheFuture)?;
+
         Ok(VerifiedSuspension { body, signed: self.clone() })
     }
 
@@ -169,8 +178,7 @@ impl VerifiedSuspension {
 
     /// Whether both statements describe the same suspension, ignoring the end time.
     fn is_same_as(&self, other: &Self) -> bool {
-        let key = |one: &Self| (one.body.hub, one.body.issued);
-        key(self) == key(other) && self.body.role == other.body.role
+        self.body.hub == other.body.hub && self.body.issued == other.body.issued && self.body.role == other.body.role
     }
 }
 
@@ -198,10 +206,12 @@ impl Suspensions {
                 && other.body.issued.0.abs_diff(suspension.body.issued.0) < SUSPENSION_INTERVAL_SECONDS
         };
         let rank = |one: &VerifiedSuspension| (one.body.until, one.signed.body.clone());
+
         if known.iter().any(|other| is_close(other) && rank(other) <= rank(&suspension)) {
             let is_known = known.iter().any(|one| one.is_same_as(&suspension));
             return if is_known { Ok(false) } else { Err(SuspensionError::TooOften) };
         }
+
         known.retain(|other| !is_close(other));
         known.push(suspension);
         Ok(true)
@@ -220,17 +230,19 @@ impl Suspensions {
         for body in self.iter().map(VerifiedSuspension::body).filter(|body| now < body.until) {
             by_role.entry(&body.role).or_default().push(body);
         }
-        let mut counting: BTreeMap<HubId, &SuspensionBody> = BTreeMap::new();
+
+        let mut enforced: BTreeMap<HubId, &SuspensionBody> = BTreeMap::new();
         for bodies in by_role.values_mut() {
             bodies.sort_by_key(|body| (body.issued, body.hub));
             for body in bodies.iter().take((active / SUSPENDED_SHARE).max(1)) {
-                let longest = counting.entry(body.hub).or_insert(body);
+                let longest = enforced.entry(body.hub).or_insert(body);
                 if longest.until < body.until {
                     *longest = body;
                 }
             }
         }
-        counting
+
+        enforced
     }
 
     /// All suspensions, sorted by hub.

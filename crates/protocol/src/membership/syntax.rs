@@ -36,7 +36,7 @@ pub fn is_host(text: &str) -> bool {
 /// `CC: reason`, naming the country that may have more than one active hub.
 pub fn exception_country(text: &str) -> Option<Country> {
     let (country, reason) = text.split_once(": ")?;
-    is_reason(reason).then(|| Country::parse(country).ok())?
+    if is_reason(reason) { Country::parse(country).ok() } else { None }
 }
 
 #[cfg(test)]

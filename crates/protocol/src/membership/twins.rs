@@ -71,30 +71,38 @@ impl SameVersionRosters {
         self.iter().any(|roster| roster.body().predecessors.contains(digest))
     }
 
+    /// The digests that any of these rosters lists as a predecessor.
+    pub(super) fn collect_predecessors(&self) -> Vec<RosterDigest> {
+        self.iter().flat_map(|roster| roster.body().predecessors.clone()).collect()
+    }
+
     /// Adds a conflicting roster, evicting an older one if full. Rescue rosters and predecessors of later versions always stay.
-    pub(super) fn add(&mut self, twin: Arc<VerifiedRoster>, is_named: impl Fn(&RosterDigest) -> bool) {
+    pub(super) fn add(&mut self, twin: Arc<VerifiedRoster>, predecessors: &[RosterDigest]) {
         if self.others.len() + 1 >= HELD_MAX {
-            let can_go = |roster: &Arc<VerifiedRoster>| !is_named(&roster.digest()) && roster.signed().rescue.is_none();
-            let Some(oldest) = (ACTED_UPON - 1..self.others.len()).find(|at| self.others.get(*at).is_some_and(can_go))
-            else {
-                return;
-            };
+            let is_evictable =
+                |roster: &VerifiedRoster| !predecessors.contains(&roster.digest()) && !roster.is_rescue();
+            let mut candidates = self.others.iter().enumerate().skip(ACTED_UPON - 1);
+            let Some((oldest, _)) = candidates.find(|(_, roster)| is_evictable(roster)) else { return };
             self.others.remove(oldest);
         }
+
         self.others.push(twin);
     }
 
     /// Keeps only the rosters with these digests, if any is present.
-    pub(super) fn keep(&mut self, named: &[RosterDigest]) {
-        let mut kept = self.iter().filter(|roster| named.contains(&roster.digest())).cloned();
-        if let Some(first) = kept.next() {
-            *self = Self { first, others: kept.collect() };
+    pub(super) fn keep(&mut self, digests: &[RosterDigest]) {
+        let mut retained = self.iter().filter(|roster| digests.contains(&roster.digest())).cloned();
+        if let Some(first) = retained.next() {
+            *self = Self { first, others: retained.collect() };
         }
     }
 
     /// Replaces a stored roster with the same roster under a stronger proof.
     pub(super) fn replace(&mut self, proven: &Arc<VerifiedRoster>) {
-        let all = std::iter::once(&mut self.first).chain(&mut self.others);
-        all.filter(|roster| roster.digest() == proven.digest()).for_each(|roster| *roster = Arc::clone(proven));
+        for roster in std::iter::once(&mut self.first).chain(&mut self.others) {
+            if roster.digest() == proven.digest() {
+                *roster = Arc::clone(proven);
+            }
+        }
     }
 }

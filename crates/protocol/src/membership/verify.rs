@@ -10,6 +10,7 @@ use super::root_handover::{RootHandoverError, check_root_change};
 use super::roster::{HubStatus, LogEntry, Officer, RosterBody, SignedRoster};
 use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
+use super::twins::SameVersionRosters;
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
@@ -27,11 +28,14 @@ pub fn verify_founding(
     ensure(body.version.0 == 0, RosterError::Version { expected: RosterVersion(0), found: body.version })?;
     let consortium = consortium_id(&signed.body);
     ensure(consortium == *expected, RosterError::Consortium { expected: *expected, found: consortium })?;
+
     ensure(signed.rescue.is_none(), RescueError::NothingToRescue)?;
     check_body(&body)?;
+
     let digest = roster_digest(&signed.body);
     let all = body.officers.len();
     check_quorum(signed, &roster_signing_bytes(&consortium, body.version, &digest), &body.officers, all, verifier)?;
+
     Ok(VerifiedRoster::new(body, signed.clone(), digest, consortium))
 }
 
@@ -75,12 +79,12 @@ impl<'a> RosterChainPosition<'a> {
     /// officers.
     pub(super) fn after_twins(
         before: &'a VerifiedRoster,
-        version: RosterVersion,
-        twins: [RosterDigest; 2],
-        needs_rescue: bool,
+        twins: &SameVersionRosters,
+        predecessors: [RosterDigest; 2],
     ) -> Self {
-        let version = RosterVersion(version.0.saturating_add(1));
-        Self { before, predecessors: twins.to_vec(), version, needs_rescue }
+        let version = RosterVersion(twins.first().version().0.saturating_add(1));
+        let needs_rescue = twins.iter().any(|roster| roster.is_rescue());
+        Self { before, predecessors: predecessors.to_vec(), version, needs_rescue }
     }
 
     pub(super) fn version(&self) -> RosterVersion {
@@ -89,83 +93,123 @@ impl<'a> RosterChainPosition<'a> {
 
     /// Checks everything but signatures.
     pub(super) fn check(&self, body: &RosterBody, now: UnixSeconds) -> Result<(), RosterError> {
-        if body.version != self.version {
-            return Err(RosterError::Version { expected: self.version, found: body.version });
-        }
-        let expected = self.before.consortium();
-        if let Some(found) = body.consortium.filter(|found| *found != expected) {
-            return Err(RosterError::Consortium { expected, found });
-        }
-        if body.predecessors != self.predecessors {
-            return Err(RosterError::Predecessor);
-        }
+        self.check_links(body)?;
         check_body(body)?;
         if body.issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
             return Err(RosterError::FromTheFuture { issued: body.issued, now });
         }
-        check_succession(self.before.body(), body)?;
-        check_logs(self.before.body(), body)
+
+        check_succession(self.before.body(), body)
+    }
+
+    /// Checks that `body` has the version, consortium and predecessors that belong to this position.
+    fn check_links(&self, body: &RosterBody) -> Result<(), RosterError> {
+        if body.version != self.version {
+            return Err(RosterError::Version { expected: self.version, found: body.version });
+        }
+
+        // A missing consortium is refused by `check_body`.
+        let expected = self.before.consortium();
+        if let Some(found) = body.consortium
+            && found != expected
+        {
+            return Err(RosterError::Consortium { expected, found });
+        }
+
+        ensure(body.predecessors == self.predecessors, RosterError::Predecessor)
+    }
+
+    /// Verifies that a quorum of the previous officers signed the roster, or that a rescue proof stands in for them.
+    fn verify_signatures(
+        &self,
+        body: &RosterBody,
+        digest: &RosterDigest,
+        signed: &SignedRoster,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<(), RosterError> {
+        let message = roster_signing_bytes(&self.before.consortium(), body.version, digest);
+
+        if let Some(rescue) = &signed.rescue {
+            rescue.verify(self.before, body.version, digest, verifier)?;
+            // As for the founding roster, every listed officer must sign, to prove possession of their keys.
+            return check_quorum(signed, &message, &body.officers, body.officers.len(), verifier);
+        }
+
+        // The previous officers' keys may be stolen, so they cannot overrule a rescue.
+        ensure(!self.needs_rescue, RosterError::RescueNeeded)?;
+
+        let previous = self.before.body();
+        check_quorum(signed, &message, &previous.officers, previous.quorum as usize, verifier)
     }
 }
 
 /// Finds a hub whose log key changeover is already in the past, so that signers can be warned. The hub's checkpoints since that
 /// time are invalid until it receives the new roster.
 pub fn passed_changeover(old: &RosterBody, new: &RosterBody, now: UnixSeconds) -> Option<(HubId, UnixSeconds)> {
-    new.hubs.iter().flat_map(|hub| hub.logs.iter().map(move |log| (hub.id, log))).find_map(|(hub, log)| {
-        let known = old.hubs.iter().flat_map(|hub| &hub.logs).find(|known| known.id == log.id)?;
-        let late = log.keys.iter().skip(known.keys.len()).find(|period| period.from <= now)?;
-        Some((hub, late.from))
-    })
+    for hub in &new.hubs {
+        for log in &hub.logs {
+            let mut old_logs = old.hubs.iter().flat_map(|old_hub| &old_hub.logs);
+            let Some(old_log) = old_logs.find(|old_log| old_log.id == log.id) else { continue };
+
+            let mut added_periods = log.keys.iter().skip(old_log.keys.len());
+            if let Some(period) = added_periods.find(|period| period.from <= now) {
+                return Some((hub.id, period.from));
+            }
+        }
+    }
+    None
 }
 
 /// Verifies a roster and its signatures for the given position in the chain.
 pub(super) fn verify_in(
-    place: &RosterChainPosition<'_>,
+    position: &RosterChainPosition<'_>,
     body: RosterBody,
     signed: &SignedRoster,
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    place.check(&body, now)?;
-    let before = place.before;
+    position.check(&body, now)?;
+
     let digest = roster_digest(&signed.body);
-    let message = roster_signing_bytes(&before.consortium(), body.version, &digest);
-    match &signed.rescue {
-        None if place.needs_rescue => return Err(RosterError::RescueNeeded),
-        None => {
-            let old = before.body();
-            check_quorum(signed, &message, &old.officers, old.quorum as usize, verifier)?;
-        }
-        Some(rescue) => {
-            rescue.verify(before, body.version, &digest, verifier)?;
-            // As for the founding roster, every listed officer must sign, to prove possession of their keys.
-            check_quorum(signed, &message, &body.officers, body.officers.len(), verifier)?;
-        }
-    }
+    position.verify_signatures(&body, &digest, signed, verifier)?;
+
+    // The officers alone cannot replace the root certificate: the old root must consent.
+    let before = position.before;
     let roster = VerifiedRoster::new(body, signed.clone(), digest, before.consortium());
     check_root_change(&before.consortium(), before.body(), roster.body(), roster.extensions().root.as_ref(), verifier)?;
+
     Ok(roster)
 }
 
 /// Checks the fields that must not change between versions.
 fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
-    if new.nonce != old.nonce {
-        return Err(RosterError::Changed("nonce"));
-    }
-    if new.issued < old.issued {
-        return Err(RosterError::Changed("an earlier time of issue"));
-    }
+    ensure(new.nonce == old.nonce, RosterError::Changed("nonce"))?;
+    ensure(new.issued >= old.issued, RosterError::Changed("an earlier time of issue"))?;
+
+    check_hub_changes(old, new)?;
+    check_group_changes(old, new)?;
+    check_logs(old, new)
+}
+
+/// Checks that every hub stays listed under its country, and that none returns after it left or was removed.
+fn check_hub_changes(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     let entries: BTreeMap<HubId, _> = new.hubs.iter().map(|hub| (hub.id, hub)).collect();
     for hub in &old.hubs {
         let next = entries.get(&hub.id).ok_or(RosterError::HubVanished(hub.id))?;
         if next.country != hub.country {
             return Err(RosterError::Changed("country of a hub"));
         }
+
         let ended = matches!(hub.status, HubStatus::Removed | HubStatus::Left);
         if ended && next.status != hub.status {
             return Err(RosterError::Revived(hub.id));
         }
     }
+    Ok(())
+}
+
+/// Checks that no sharing group is rolled back, or changed under the same group version. A group may be deleted.
+fn check_group_changes(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     for group in &old.groups {
         let Some(next) = new.groups.iter().find(|next| next.id == group.id) else { continue };
         if next.version < group.version || (next.version == group.version && next.commitment != group.commitment) {
@@ -190,17 +234,19 @@ fn check_logs(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
 /// Whether `new` only closes the open key period or appends periods. The period must not end before `old_issued`, which would
 /// invalidate checkpoints that were correctly signed.
 fn continues(old: &LogEntry, new: &LogEntry, old_issued: UnixSeconds) -> bool {
-    let same_end = |new: Option<UnixSeconds>, old: Option<UnixSeconds>| match old {
-        Some(_) => new == old,
-        None => new.is_none_or(|until| until >= old_issued),
-    };
-    let same_period = |(new, old): (&LogKeyPeriod, &LogKeyPeriod)| {
-        new.from == old.from && new.keys == old.keys && same_end(new.until, old.until)
-    };
     new.id == old.id
         && new.origin == old.origin
         && new.keys.len() >= old.keys.len()
-        && new.keys.iter().zip(&old.keys).all(same_period)
+        && old.keys.iter().zip(&new.keys).all(|(old, new)| is_period_continued(old, new, old_issued))
+}
+
+/// Whether a key period is unchanged, except that an open one may now end at or after `earliest_end`.
+fn is_period_continued(old: &LogKeyPeriod, new: &LogKeyPeriod, earliest_end: UnixSeconds) -> bool {
+    let is_end_valid = match old.until {
+        Some(_) => new.until == old.until,
+        None => new.until.is_none_or(|until| until >= earliest_end),
+    };
+    new.from == old.from && new.keys == old.keys && is_end_valid
 }
 
 /// Requires valid signatures from at least `needed` distinct officers. Any unknown signer or bad signature rejects the roster.
@@ -215,18 +261,23 @@ fn check_quorum(
     if count < needed || count > OFFICERS_MAX {
         return Err(RosterError::Quorum { count, needed });
     }
-    let mut last: Option<&str> = None;
+
+    let mut previous_role: Option<&str> = None;
     for signature in &signed.signatures {
-        if last.is_some_and(|last| last >= signature.role.as_str()) {
+        // Strictly ascending order ensures that no officer is counted twice.
+        if previous_role.is_some_and(|previous_role| previous_role >= signature.role.as_str()) {
             return Err(RosterError::SignatureOrder);
         }
-        last = Some(&signature.role);
-        let officer = officers.iter().find(|officer| officer.role == signature.role);
-        let officer = officer.ok_or_else(|| RosterError::UnknownOfficer(signature.role.clone()))?;
+        previous_role = Some(&signature.role);
+
+        let Some(officer) = officers.iter().find(|officer| officer.role == signature.role) else {
+            return Err(RosterError::UnknownOfficer(signature.role.clone()));
+        };
         if !officer.keys.verify(verifier, message, &signature.signatures) {
             return Err(RosterError::BadSignature(signature.role.clone()));
         }
     }
+
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use cresset_protocol::membership::associate::{
 use cresset_protocol::membership::enrolment::VettingEvidence;
 use cresset_protocol::membership::roster::{HubStatus, RosterBody};
 use cresset_protocol::membership::rules::RosterBodyError;
+use cresset_protocol::membership::snapshot::FindHubError;
 use cresset_protocol::membership::verify::{RosterError, verify_next};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::EncryptionPublicKey;
@@ -148,7 +149,8 @@ fn associates_never_count_as_hubs() {
     );
     assert_eq!(with.warnings(NOW), plain.warnings(NOW));
     assert_eq!(with.hubs_in(Country::parse("EU").unwrap()).count(), 0);
-    assert!(with.find("auditor").is_err() && with.find("eu").is_err());
+    assert!(matches!(with.find("auditor"), Err(FindHubError::Unknown(_))));
+    assert!(matches!(with.find("eu"), Err(FindHubError::Unknown(_))));
     assert!(with.hubs().iter().all(|hub| hub.status == HubStatus::Active && hub.id != HubId([0; 16])));
 }
 

@@ -10,7 +10,7 @@ use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::digest::consortium_id;
 use cresset_protocol::membership::roster::{GroupEntry, HubEntry, HubStatus, RosterBody, SignedRoster};
 use cresset_protocol::membership::rules::RosterBodyError;
-use cresset_protocol::membership::snapshot::RosterValidity;
+use cresset_protocol::membership::snapshot::{FindHubError, RosterValidity};
 use cresset_protocol::membership::verify::{RosterError, verify_founding, verify_next};
 use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 
@@ -37,7 +37,7 @@ fn a_consortium_is_founded_and_admits_hubs() {
     assert_eq!(roster.find("at").unwrap().id, HubId([1; 16]));
     assert_eq!(roster.find("ee.hub.example").unwrap().id, HubId([2; 16]));
     assert_eq!(roster.find(&HubId([3; 16]).to_string()).unwrap().country, Country::parse("LU").unwrap());
-    assert!(roster.find("DE").is_err());
+    assert!(matches!(roster.find("DE"), Err(FindHubError::Unknown(_))));
     let at = hub(1, "AT");
     assert_eq!(roster.hub_by_spki(&at.tls_keys[0]), Some(&at));
     assert_eq!(roster.hub_by_log(&LogId([1; 32])), Some(&at));

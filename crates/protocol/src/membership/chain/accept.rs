@@ -1,0 +1,194 @@
+//! Accepting a roster: the signed list of a consortium's officers, hubs and keys (`protocol-spec/05-membership.md`
+//! sections 5.3 to 5.5).
+//!
+//! Rosters form a chain of versions, each signed by a quorum of the previous version's officers. Two valid rosters with
+//! the same version are *twins*, and prove misused keys or a mistake. A *rescue* stands in for a lost quorum: the root
+//! key, most active hubs and all of its own officers authorise it.
+//!
+//! # Steps
+//! [`RosterChain::accept`] is the entry for every version after the first.
+//! 1. Recognise a roster that the chain already holds. It changes nothing, unless it adds a valid rescue proof.
+//! 2. Decode the roster, and find its position in the chain from the predecessors that it lists.
+//! 3. Verify it for that position: its content, its changes, its signatures, and any change of the root certificate.
+//! 4. Check that the chain has room for it.
+//! 5. Report it as a twin if its version is taken. Otherwise append it as the newest version.
+//!
+//! # Invariants
+//! - Every roster in the chain was verified, back to version 0. A refusal leaves the chain unchanged.
+//! - While the newest version has twins, neither is in force. The version before them applies, without the hubs that
+//!   either twin deactivates, until a roster lists two of the twins as its predecessors.
+//! - A version is final once an ordinary successor builds on it. A twin of it is reported, but never stored.
+//! - The old quorum cannot resolve a conflict in which one twin is a rescue.
+//! - Expiry is not checked here, so that a chain still verifies years later.
+//!
+//! # What is refused
+//! - An encoding that is not canonical or too large, or a body that breaks a rule, such as a key that is used twice.
+//! - The wrong version or consortium, an unknown predecessor, or only one of two twins as the predecessor.
+//! - A time of issue in the future, or before that of the predecessor.
+//! - Rewritten history: a missing hub, a removed hub that returns, a changed country, nonce or past log key, or a
+//!   sharing group that changes without a higher group version.
+//! - Too few signatures, any signature that is invalid, repeated or not by an officer, or an invalid rescue proof.
+//! - A new root certificate that the old root has not signed.
+//! - A roster that would take the chain over its size limit.
+
+use std::sync::Arc;
+
+use super::{RosterAcceptance, RosterChain};
+use crate::codec;
+use crate::diagnostic::ensure;
+use crate::ids::{RosterDigest, RosterVersion, UnixSeconds};
+use crate::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_CHAIN_MAX};
+use crate::membership::digest::roster_digest;
+use crate::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
+use crate::membership::roster::{RosterBody, SignedRoster};
+use crate::membership::snapshot::VerifiedRoster;
+use crate::membership::twins::{RosterConflictEvidence, SameVersionRosters};
+use crate::membership::verify::{RosterError, verify_in};
+use crate::signing::SignatureVerifier;
+
+/// Upper bound on the encoded size of an officer's signature or a root endorsement.
+const SIGNATURE_BYTES: usize = 8 << 10;
+
+impl RosterChain {
+    /// Verifies and adds a roster: the next version, a known one, a conflicting one, or one that resolves a known conflict.
+    ///
+    /// # Errors
+    /// The violated rule, or [`RosterError::ChainFull`]. The chain is then unchanged.
+    pub fn accept(
+        &mut self,
+        signed: &SignedRoster,
+        now: UnixSeconds,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<RosterAcceptance, RosterError> {
+        // The digest covers only the body, so a known roster may arrive again with a stronger proof.
+        if let Some(known) = self.by_digest(&roster_digest(&signed.body)).cloned() {
+            return self.accept_known_roster(&known, signed, now, verifier);
+        }
+
+        // The position determines which version the roster must have, and whose signatures it needs.
+        let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
+        let position = self.place(&body)?;
+        let roster = Arc::new(verify_in(&position, body, signed, now, verifier)?);
+
+        ensure(self.has_room_for(signed), RosterError::ChainFull)?;
+
+        // A second valid roster for one version is not an error, but evidence that the caller must pass on.
+        let is_twin = roster.version() <= self.current().version();
+        if is_twin {
+            let evidence = self.record_twin(roster);
+            return Ok(RosterAcceptance::Twin(evidence));
+        }
+
+        self.append_version(&roster);
+        Ok(RosterAcceptance::Newer(roster))
+    }
+
+    /// Handles a roster whose body the chain already holds, and adopts its rescue proof if the stored copy has none.
+    ///
+    /// Otherwise thieves of the officers' keys could sign the rescue's body and then discard it through a conflict.
+    fn accept_known_roster(
+        &mut self,
+        known: &VerifiedRoster,
+        signed: &SignedRoster,
+        now: UnixSeconds,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<RosterAcceptance, RosterError> {
+        let adds_rescue_proof = signed.rescue.is_some() && !known.is_rescue();
+        if !adds_rescue_proof {
+            return Ok(RosterAcceptance::Known);
+        }
+
+        // A final version keeps its proof, because its successor relies on it.
+        let Some(index) = self.find_non_final_version(known.version()) else {
+            return Ok(RosterAcceptance::Known);
+        };
+
+        let rescued = Arc::new(self.verify_in_place(signed, now, verifier)?);
+        self.drop_quorum_signed_successors(index);
+        if let Some(siblings) = self.later.get_mut(index) {
+            siblings.replace(&rescued);
+        }
+
+        Ok(RosterAcceptance::Rescued(rescued))
+    }
+
+    /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
+    fn has_room_for(&self, signed: &SignedRoster) -> bool {
+        let stored_bytes: usize = self.iter().map(|roster| max_encoded_len(roster.signed())).sum();
+        self.iter().count() < ROSTER_CHAIN_MAX && stored_bytes + max_encoded_len(signed) <= ROSTER_CHAIN_BYTES_MAX
+    }
+
+    /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years
+    /// later cannot change the chain.
+    fn record_twin(&mut self, twin: Arc<VerifiedRoster>) -> RosterConflictEvidence {
+        let known = self.version(twin.version()).unwrap_or(&self.founding);
+        let evidence = RosterConflictEvidence::new(known.signed().clone(), twin.signed().clone());
+
+        let Some(index) = self.find_non_final_version(twin.version()) else { return evidence };
+        if twin.is_rescue() {
+            self.drop_quorum_signed_successors(index);
+        }
+
+        // The twin may evict another one, but none that is needed to verify a later version.
+        let predecessors: Vec<RosterDigest> =
+            self.iter().flat_map(|roster| roster.body().predecessors.clone()).collect();
+        if let Some(siblings) = self.later.get_mut(index) {
+            siblings.add(twin, &predecessors);
+        }
+
+        evidence
+    }
+
+    /// Makes `roster` the newest version.
+    fn append_version(&mut self, roster: &Arc<VerifiedRoster>) {
+        self.later.push(SameVersionRosters::only(Arc::clone(roster)));
+
+        // Only an ordinary successor makes the versions before it final. One that resolves a conflict does not.
+        if roster.body().predecessors.len() == 1 {
+            self.prune_unreferenced_twins();
+        }
+    }
+
+    /// Drops the twins of the latest conflicts that no roster lists as a predecessor.
+    fn prune_unreferenced_twins(&mut self) {
+        let Some((newest, earlier)) = self.later.split_last_mut() else { return };
+
+        let mut referenced = newest.collect_predecessors();
+        for siblings in earlier.iter_mut().rev() {
+            siblings.keep(&referenced);
+
+            // Everything before an ordinary successor was pruned when that was accepted.
+            if siblings.iter().all(|roster| roster.body().predecessors.len() == 1) {
+                return;
+            }
+            referenced = siblings.collect_predecessors();
+        }
+    }
+
+    /// The index of `version` in `later`, unless a successor has already made that version final.
+    fn find_non_final_version(&self, version: RosterVersion) -> Option<usize> {
+        if let Some(last_final) = self.before(self.newest_accepted())
+            && version <= last_final.version()
+        {
+            return None;
+        }
+
+        self.later.iter().position(|siblings| siblings.first().version() == version)
+    }
+
+    /// Drops the versions after `index` if the old officers signed them: possibly stolen keys must not override a rescue roster.
+    fn drop_quorum_signed_successors(&mut self, index: usize) {
+        let next_index = index.saturating_add(1);
+        let Some(successors) = self.later.get(next_index) else { return };
+
+        if !successors.iter().all(|roster| roster.is_rescue()) {
+            self.later.truncate(next_index);
+        }
+    }
+}
+
+/// Upper bound on the encoded size of a signed roster.
+fn max_encoded_len(signed: &SignedRoster) -> usize {
+    let consents = signed.rescue.as_ref().map_or(0, |rescue| rescue.consents.len());
+    signed.body.len() + signed.signatures.len() * SIGNATURE_BYTES + consents * PROVEN_LEAF_BYTES_MAX + SIGNATURE_BYTES
+}
