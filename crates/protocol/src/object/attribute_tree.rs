@@ -58,16 +58,24 @@ impl<'a> AttributeTree<'a> {
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
         let layout = TreeLayout::of(units)?;
         let salts = Salts::new(&seed, layout.leaves);
+
         let hash_frame = || frame(&layout, salts.clone(), &native_digest);
-        let (nodes, frame) = thread::scope(|scope| {
+        let (nodes, frame_nodes) = thread::scope(|scope| {
+            // With flat salts every padding leaf is hashed, which in a large tree is worth a second thread.
             let is_large = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
-            let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, hash_frame).ok()).flatten();
+            let worker = if is_large { thread::Builder::new().spawn_scoped(scope, hash_frame).ok() } else { None };
+
             let nodes = unit_nodes(units, &layout, &salts, &mut || true);
-            let frame = helper.map(|helper| helper.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
-            (nodes, frame.unwrap_or_else(hash_frame))
+            let frame_nodes = match worker {
+                Some(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+                None => hash_frame(),
+            };
+            (nodes, frame_nodes)
         });
-        let root = join(nodes, &frame).as_slice().first().expect("a tree has at least the system leaves").hash;
-        Ok(Self { units, native_digest, seed, salts, layout, frame, root: ObjectRoot(root.0), full: OnceLock::new() })
+
+        let root = join(nodes, &frame_nodes).as_slice().first().expect("a tree has at least the system leaves").hash;
+        let root = ObjectRoot(root.0);
+        Ok(Self { units, native_digest, seed, salts, layout, frame: frame_nodes, root, full: OnceLock::new() })
     }
 
     /// The root that a PUBLISH commits to.
@@ -82,8 +90,8 @@ impl<'a> AttributeTree<'a> {
 
     /// Whether the PUBLISH record has this tree's root and size, and a marking at least as strict as every unit's.
     pub(crate) fn is_published_by(&self, share: &PublishShare) -> bool {
-        let is_it = share.object_root == self.root && share.padded_count == self.padded_count();
-        is_it && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))
+        let is_same_tree = share.object_root == self.root && share.padded_count == self.padded_count();
+        is_same_tree && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))
     }
 
     /// Hashes of the maximal hidden subtrees, left to right. `shown` has one flag per unit, followed by one per attribute of that
@@ -96,44 +104,64 @@ impl<'a> AttributeTree<'a> {
     }
 }
 
-/// Hashes the unit and attribute leaves selected by `is_wanted`, which is called in document order.
+/// The progress of hashing one marking's region of the tree.
+struct RegionProgress {
+    nodes: Subtrees,
+    next_leaf: u64,
+    salts: Salts,
+}
+
+impl RegionProgress {
+    fn hash_next_leaf(&mut self, hasher: &mut LeafHasher, content: &LeafContent<'_>) {
+        let index = self.next_leaf;
+        self.nodes.push_leaf(index, hasher.hash(&self.salts.at(index), index, content));
+    }
+}
+
+/// Hashes the leaves of an object's units, and returns them merged into complete subtrees.
+///
+/// Each unit has one leaf for itself and one per attribute. `is_wanted` is called for each in document order, and
+/// says whether to include it.
 fn unit_nodes(
     units: &Units,
     layout: &TreeLayout,
     salts: &Salts,
     is_wanted: &mut dyn FnMut() -> bool,
 ) -> Vec<SubtreeNode> {
-    let mut hasher = LeafHasher::default();
     // Units of different regions are interleaved, but each region's units arrive in leaf order.
-    let mut regions: Vec<(Subtrees, u64, Salts)> =
-        layout.regions.iter().map(|region| (Subtrees::default(), region.start, salts.clone())).collect();
-    for (unit, number) in units.iter().zip(&layout.of_units) {
-        let number = *number as usize;
-        let (Some((nodes, next, salts)), Some(region)) = (regions.get_mut(number), layout.regions.get(number)) else {
-            continue;
-        };
-        let mut put = |content: &LeafContent<'_>| {
-            if is_wanted() {
-                nodes.push_leaf(*next, hasher.hash(&salts.at(*next), *next, content));
-            }
-            *next += 1;
-        };
+    let mut progress_by_region = Vec::with_capacity(layout.regions.len());
+    for region in &layout.regions {
+        let nodes = Subtrees::default();
+        progress_by_region.push(RegionProgress { nodes, next_leaf: region.start, salts: salts.clone() });
+    }
+
+    let mut hasher = LeafHasher::default();
+    for (unit, &region_index) in units.iter().zip(&layout.of_units) {
+        let Some(region) = layout.regions.get(region_index as usize) else { continue };
+        let Some(progress) = progress_by_region.get_mut(region_index as usize) else { continue };
         let marking = region.encoded.as_slice();
-        put(&unit_leaf(&unit, marking));
+
+        if is_wanted() {
+            progress.hash_next_leaf(&mut hasher, &unit_leaf(&unit, marking));
+        }
+        progress.next_leaf += 1;
+
         for Attribute { path, value } in &unit.attributes {
-            put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value });
+            if is_wanted() {
+                let content = LeafContent::Attribute { marking, prefix: path, tail: &[], value };
+                progress.hash_next_leaf(&mut hasher, &content);
+            }
+            progress.next_leaf += 1;
         }
     }
-    regions.into_iter().flat_map(|(nodes, ..)| nodes.into_nodes()).collect()
+
+    progress_by_region.into_iter().flat_map(|progress| progress.nodes.into_nodes()).collect()
 }
 
 /// Merges the unit nodes with the padding and system nodes into maximal complete subtrees.
 fn join(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
     nodes.extend(frame);
-    nodes.sort_unstable_by_key(SubtreeNode::start);
-    let mut all = Subtrees::default();
-    nodes.into_iter().for_each(|node| all.push(node));
-    all
+    Subtrees::from_unsorted(nodes)
 }
 
 /// Hashes the system leaves and all padding.
@@ -142,24 +170,34 @@ fn frame(layout: &TreeLayout, mut salts: Salts, native_digest: &[u8; 32]) -> Vec
     let mut nodes = Subtrees::default();
     nodes.push_leaf(0, hasher.hash(&salts.at(0), 0, &LeafContent::Native(native_digest)));
     nodes.push_leaf(1, hasher.hash(&salts.at(1), 1, &LeafContent::Order(&layout.order)));
-    let mut pad = |leaves: Range<u64>| {
-        if let Salts::Tree(tree) = &mut salts {
+
+    // Padding fills the space before each region, and after the last.
+    let mut end = SYSTEM_LEAVES;
+    for (_, region) in layout.in_tree_order() {
+        hash_padding(end..region.start, &mut salts, &mut hasher, &mut nodes);
+        end = region.start + region.used;
+    }
+    hash_padding(end..layout.leaves, &mut salts, &mut hasher, &mut nodes);
+
+    nodes.into_nodes()
+}
+
+/// Appends the hashes of the padding `leaves` to `nodes`.
+fn hash_padding(leaves: Range<u64>, salts: &mut Salts, hasher: &mut LeafHasher, nodes: &mut Subtrees) {
+    match salts {
+        // A seed tree gives the hash of a whole subtree of padding in one step.
+        Salts::Tree(tree) => {
             for node in cover(leaves) {
                 let seed = tree.seed(node).expect("the layout puts all padding in the tree");
                 nodes.push(SubtreeNode { level: node.level, index: node.index, hash: padding_hash(&seed) });
             }
-        } else {
-            leaves
-                .for_each(|index| nodes.push_leaf(index, hasher.hash(&salts.at(index), index, &LeafContent::Padding)));
         }
-    };
-    let mut end = SYSTEM_LEAVES;
-    for (_, region) in layout.in_tree_order() {
-        pad(end..region.start);
-        end = region.start + region.used;
+        Salts::Flat(_) => {
+            for index in leaves {
+                nodes.push_leaf(index, hasher.hash(&salts.at(index), index, &LeafContent::Padding));
+            }
+        }
     }
-    pad(end..layout.leaves);
-    nodes.into_nodes()
 }
 
 impl std::fmt::Debug for AttributeTree<'_> {

@@ -78,25 +78,42 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
 
 /// Checks generalised values, such as an address's /24: each must match its original and follow it, in `CoarserForm` order.
 pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
-    let mut value: Option<&Attribute> = None;
-    let mut before: Option<(&[PathStep], CoarserForm)> = None;
-    unit.attributes.iter().all(|attribute| {
-        let inner = attribute.path.split_last().map_or(&[][..], |(_, inner)| inner);
-        if inner.iter().any(|step| matches!(step, PathStep::Coarser(_))) {
+    let mut original: Option<&Attribute> = None;
+    let mut previous: Option<(&[PathStep], CoarserForm)> = None;
+
+    for attribute in &unit.attributes {
+        // Only the last step of a path may select a generalised form.
+        let mut inner_steps = attribute.path.iter().rev().skip(1);
+        if inner_steps.any(|step| matches!(step, PathStep::Coarser(_))) {
             return false;
         }
+
         let Some((path, form)) = attribute.coarser_of() else {
-            (value, before) = (Some(attribute), None);
-            return true;
+            // An exact value, whose generalised forms may follow.
+            original = Some(attribute);
+            previous = None;
+            continue;
         };
-        let ascends = before.is_none_or(|(earlier, other)| earlier != path || other < form);
-        before = Some((path, form));
-        let fits = match value.filter(|value| value.path == path) {
-            Some(value) => form.fits(&value.value, &attribute.value),
-            None => value_needed == ValueNeeded::No,
+
+        if let Some((previous_path, previous_form)) = previous
+            && previous_path == path
+            && previous_form >= form
+        {
+            return false;
+        }
+        previous = Some((path, form));
+
+        let matches_original = match original {
+            Some(original) if original.path == path => form.fits(&original.value, &attribute.value),
+            // A redacted copy may show the generalised value alone.
+            _ => value_needed == ValueNeeded::No,
         };
-        ascends && fits
-    })
+        if !matches_original {
+            return false;
+        }
+    }
+
+    true
 }
 
 /// Whether a generalised value, such as an address's /24, is valid only together with the exact value.
@@ -116,48 +133,73 @@ const SIX_TO_FOUR_BITS: u8 = 16 + IPV4_BITS;
 /// Unquotes a JSON string. Supports only the escape `\/`, because these kinds of value need no other.
 fn plain_text(token: &str) -> Option<String> {
     let text = token.strip_prefix('"')?.strip_suffix('"')?.replace("\\/", "/");
-    (!text.contains(['\\', '"'])).then_some(text)
+    if text.contains(['\\', '"']) { None } else { Some(text) }
 }
 
+/// Widens an IP address or network to its /24 (IPv4) or /48 (IPv6), in CIDR notation. A wider network keeps its
+/// prefix length.
 fn network(text: &str) -> Option<String> {
-    let (address, length) = match text.split_once('/') {
-        Some((address, length)) => (address, Some(length.parse::<u8>().ok()?)),
+    let (address_text, stated_prefix) = match text.split_once('/') {
+        Some((address, prefix)) => (address, Some(prefix.parse::<u8>().ok()?)),
         None => (without_port(text), None),
     };
-    let written: IpAddr = address.parse().ok()?;
-    let address = written.to_canonical();
-    let (bits, kept) = match address {
+    let parsed: IpAddr = address_text.parse().ok()?;
+    let address = parsed.to_canonical();
+
+    let (address_bits, mut prefix_bits) = match address {
         IpAddr::V4(_) => (32, IPV4_BITS),
+        // The /48 of a 6to4 address would reveal the whole IPv4 address in it.
         IpAddr::V6(v6) if v6.segments().first() == Some(&0x2002) => (128, SIX_TO_FOUR_BITS),
         IpAddr::V6(_) => (128, IPV6_BITS),
     };
-    // The prefix length of an IPv4-mapped address does not apply to its canonical IPv4 form.
-    if length.is_some_and(|length| length > bits || written != address) {
-        return None;
+
+    if let Some(stated_prefix) = stated_prefix {
+        // The prefix length of an IPv4-mapped address does not apply to its canonical IPv4 form.
+        if stated_prefix > address_bits || parsed != address {
+            return None;
+        }
+        prefix_bits = prefix_bits.min(stated_prefix);
     }
-    let kept = kept.min(length.unwrap_or(bits));
-    let dropped = u32::from(bits - kept);
-    let first: IpAddr = match address {
-        IpAddr::V4(v4) => Ipv4Addr::from_bits(v4.to_bits() & u32::MAX.checked_shl(dropped).unwrap_or(0)).into(),
-        IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & u128::MAX.checked_shl(dropped).unwrap_or(0)).into(),
-    };
-    Some(format!("{first}/{kept}"))
+
+    let first_address = clear_low_bits(address, u32::from(address_bits - prefix_bits));
+    Some(format!("{first_address}/{prefix_bits}"))
+}
+
+fn clear_low_bits(address: IpAddr, bits: u32) -> IpAddr {
+    match address {
+        IpAddr::V4(v4) => Ipv4Addr::from_bits(v4.to_bits() & u32::MAX.checked_shl(bits).unwrap_or(0)).into(),
+        IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & u128::MAX.checked_shl(bits).unwrap_or(0)).into(),
+    }
 }
 
 fn without_port(text: &str) -> &str {
-    text.split_once('|').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(text, |(address, _)| address)
+    match text.split_once('|') {
+        Some((address, port)) if port.parse::<u16>().is_ok() => address,
+        _ => text,
+    }
 }
 
 fn mail_domain(text: &str) -> Option<String> {
     let (mailbox, domain) = text.rsplit_once('@')?;
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+
+    let is_domain_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    if !domain.chars().all(is_domain_char) || domain.split('.').any(str::is_empty) {
+        return None;
+    }
+
     // Require a letter in the last label, to exclude IP addresses.
-    let top = domain.rsplit('.').next().filter(|top| top.contains(|c: char| c.is_ascii_alphabetic()));
-    let is_name =
-        top.is_some_and(|top| top != domain) && domain.chars().all(allowed) && !domain.split('.').any(str::is_empty);
+    let (_, last_label) = domain.rsplit_once('.')?;
+    if !last_label.contains(|c: char| c.is_ascii_alphabetic()) {
+        return None;
+    }
+
     // Reject text that is more than one e-mail address, such as `a@b@c.example` or `https://evil.example/?to=a@b.example`.
     let is_mailbox = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '%' | '+' | '\'' | '-');
-    (is_name && !mailbox.is_empty() && mailbox.chars().all(is_mailbox)).then(|| domain.to_ascii_lowercase())
+    if mailbox.is_empty() || !mailbox.chars().all(is_mailbox) {
+        return None;
+    }
+
+    Some(domain.to_ascii_lowercase())
 }
 
 /// Splits an RFC 3339 time stamp into date, hour and zone.
@@ -171,6 +213,7 @@ fn moment(text: &str) -> Option<(&str, &str, &str)> {
         Some(fraction) => fraction.trim_start_matches(|c: char| c.is_ascii_digit()),
         None => rest,
     };
+
     let matches_form = is_form(day, "0000-00-00")
         && [hour, minute, second].into_iter().all(|two| is_form(two, "00"))
         && (zone == "Z" || is_form(zone, "+00:00") || is_form(zone, "-00:00"));

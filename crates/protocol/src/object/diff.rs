@@ -15,21 +15,12 @@ pub enum Step {
 
 /// The steps that, in order, give `new`. Items that have moved are copied too, but no position of the base twice.
 pub fn diff<K: Hash + Eq>(base: impl IntoIterator<Item = K>, new: impl IntoIterator<Item = K>) -> Vec<Step> {
-    // Equal items form a linked list: the map has the first unused position, and `next_equal` the one after each.
-    let base = Vec::from_iter(base);
-    let mut next_equal: Vec<Option<usize>> = vec![None; base.len()];
-    let mut unused: HashMap<K, Option<usize>> = HashMap::with_capacity(base.len());
-    for (position, (key, next)) in base.into_iter().zip(&mut next_equal).enumerate().rev() {
-        *next = unused.insert(key, Some(position)).flatten();
-    }
+    let mut unused = UnusedPositions::new(Vec::from_iter(base));
+
     let mut steps = Vec::new();
     for (position, key) in new.into_iter().enumerate() {
-        let found = unused.get_mut(&key).and_then(|first| {
-            let found = (*first)?;
-            *first = next_equal.get(found).copied().flatten();
-            Some(found)
-        });
-        match (found, steps.last_mut()) {
+        // Extend the last step where possible, so that a run of items takes one step.
+        match (unused.take_first(&key), steps.last_mut()) {
             (Some(found), Some(Step::Copy(range))) if range.end == found => range.end += 1,
             (Some(found), _) => steps.push(Step::Copy(found..found + 1)),
             (None, Some(Step::Insert(range))) => range.end += 1,
@@ -37,6 +28,32 @@ pub fn diff<K: Hash + Eq>(base: impl IntoIterator<Item = K>, new: impl IntoItera
         }
     }
     steps
+}
+
+/// The positions of the base that are not copied yet. Those of equal items form a linked list.
+struct UnusedPositions<K> {
+    /// The head of each item's list.
+    first: HashMap<K, Option<usize>>,
+    /// For each position, the next one with an equal item.
+    next_equal: Vec<Option<usize>>,
+}
+
+impl<K: Hash + Eq> UnusedPositions<K> {
+    fn new(base: Vec<K>) -> Self {
+        let mut next_equal = vec![None; base.len()];
+        let mut first = HashMap::with_capacity(base.len());
+        for (position, (key, next)) in base.into_iter().zip(&mut next_equal).enumerate().rev() {
+            *next = first.insert(key, Some(position)).flatten();
+        }
+        Self { first, next_equal }
+    }
+
+    fn take_first(&mut self, key: &K) -> Option<usize> {
+        let first = self.first.get_mut(key)?;
+        let position = (*first)?;
+        *first = self.next_equal.get(position).copied().flatten();
+        Some(position)
+    }
 }
 
 #[cfg(test)]

@@ -55,6 +55,14 @@ impl MarkingRegion {
         Ok(Self { marking: marking.clone(), encoded: encode(marking), start: 0, used: 0, rank: 0 })
     }
 
+    /// Makes room for a unit and its attributes, and charges their paths to `budget`.
+    fn reserve_leaves(&mut self, unit: &Unit, budget: &mut PathSizeBudget) -> Result<(), ObjectError> {
+        let paths_bytes = unit.attributes.iter().map(|attribute| path_bytes(&attribute.path)).sum();
+        budget.add(unit.attributes.len(), paths_bytes, self.encoded.len())?;
+        self.used += 1 + unit.attributes.len() as u64;
+        Ok(())
+    }
+
     /// The end of the region's leaf range, exclusive.
     pub(crate) fn end(&self) -> u64 {
         self.start + self.used.next_power_of_two()
@@ -62,37 +70,39 @@ impl MarkingRegion {
 }
 
 impl TreeLayout {
-    /// Computes the layout, and rejects an object that exceeds a limit.
+    /// Computes where each unit lies in the object's Merkle tree, and rejects an object that exceeds a limit.
+    ///
+    /// All units with the same marking share one region of the tree, so that they can be withheld as a single hash.
     pub(crate) fn of(units: &Units) -> Result<Self, ObjectError> {
         let leaves = units.len() + units.values();
         ensure(leaves <= ATTRIBUTES_MAX, ObjectError::TooManyAttributes { leaves })?;
-        let mut known = MarkingInterner::default();
+
+        let mut markings = MarkingInterner::default();
         let mut regions = Vec::new();
-        let mut of_units = Vec::with_capacity(units.len());
-        let mut paths = PathSizeBudget::default();
+        let mut region_indices = Vec::with_capacity(units.len());
+        let mut budget = PathSizeBudget::default();
         for unit in units.iter() {
             check(&unit)?;
-            let region = match known.get(&unit.marking) {
-                Some(region) => region,
+
+            let region_index = match markings.get(&unit.marking) {
+                Some(index) => index,
                 None => {
                     regions.push(MarkingRegion::empty(&unit.marking)?);
                     ensure(regions.len() <= OBJECT_MARKINGS_MAX, ObjectError::TooManyMarkings)?;
-                    known.add(&unit.marking)
+                    markings.add(&unit.marking)
                 }
             };
-            if let Some(region) = regions.get_mut(region as usize) {
-                let octets = unit.attributes.iter().map(|attribute| path_bytes(&attribute.path)).sum();
-                paths.add(unit.attributes.len(), octets, region.encoded.len())?;
-                region.used += 1 + unit.attributes.len() as u64;
+            if let Some(region) = regions.get_mut(region_index as usize) {
+                region.reserve_leaves(&unit, &mut budget)?;
             }
-            of_units.push(region);
+            region_indices.push(region_index);
         }
         check_distinct_paths(units)?;
-        let leaves = place(&mut regions);
-        let rank = |region: &u32| regions.get(*region as usize).map_or(0, |region| region.rank);
-        let runs = of_units.chunk_by(|a, b| a == b);
-        let order = runs.map(|run| (run.first().map_or(0, rank), run.len() as u32)).collect();
-        Ok(Self { regions, of_units, order, leaves })
+
+        // A region's position depends on its size, which is known only now.
+        let padded_leaves = place(&mut regions);
+        let order = encode_document_order(&region_indices, &regions);
+        Ok(Self { regions, of_units: region_indices, order, leaves: padded_leaves })
     }
 
     /// The regions in tree order, each with its index in `regions`.
@@ -101,6 +111,17 @@ impl TreeLayout {
         regions.sort_unstable_by_key(|(_, region)| region.rank);
         regions
     }
+}
+
+/// Run-length encodes the region of each unit, as (the region's position in tree order, count).
+fn encode_document_order(region_indices: &[u32], regions: &[MarkingRegion]) -> Vec<(u32, u32)> {
+    let mut order = Vec::new();
+    for run in region_indices.chunk_by(|a, b| a == b) {
+        let region = run.first().and_then(|index| regions.get(*index as usize));
+        let rank = region.map_or(0, |region| region.rank);
+        order.push((rank, run.len() as u32));
+    }
+    order
 }
 
 /// The running total of expanded path and marking sizes. A view encodes shared prefixes and markings only once, so without a limit
@@ -133,31 +154,41 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     for unit in units.iter() {
         digests.extend(path_digests(&unit));
     }
+
+    // Sorting puts equal hashes next to each other.
     digests.sort_unstable();
-    let twins = digests.windows(2).filter_map(|pair| matches!(pair, [a, b] if a == b).then(|| pair.first()).flatten());
-    let twins: BTreeSet<u64> = twins.copied().collect();
-    if twins.is_empty() {
+    let mut repeated = BTreeSet::new();
+    for pair in digests.windows(2) {
+        if let [first, second] = pair
+            && first == second
+        {
+            repeated.insert(*first);
+        }
+    }
+    if repeated.is_empty() {
         return Ok(());
     }
-    // Rule out collisions of the 64-bit hash.
+
+    // A repeated 64-bit hash may be a collision, so compare those paths again by SHA-256.
     let mut seen = BTreeSet::new();
     for unit in units.iter() {
         for (digest, Attribute { path, .. }) in path_digests(&unit).zip(&unit.attributes) {
-            if twins.contains(&digest) && !seen.insert(sha256(&[&encode(path)])) {
+            if repeated.contains(&digest) && !seen.insert(sha256(&[&encode(path)])) {
                 return Err(ObjectError::DuplicatePath);
             }
         }
     }
+
     Ok(())
 }
 
 /// Hashes each path of a unit. The common prefix is hashed only once.
 fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
     let prefix = unit.prefix();
-    let mut begun = DefaultHasher::new();
-    prefix.iter().for_each(|step| step.hash(&mut begun));
+    let mut prefix_hasher = DefaultHasher::new();
+    prefix.iter().for_each(|step| step.hash(&mut prefix_hasher));
     unit.attributes.iter().map(move |attribute| {
-        let mut hasher = begun.clone();
+        let mut hasher = prefix_hasher.clone();
         attribute.tail(prefix).iter().for_each(|step| step.hash(&mut hasher));
         hasher.finish()
     })
@@ -168,9 +199,11 @@ fn place(regions: &mut [MarkingRegion]) -> u64 {
     let mut by_size: Vec<&mut MarkingRegion> = regions.iter_mut().collect();
     // Stable: regions of one size stay in order of first appearance.
     by_size.sort_by_key(|region| region.used.next_power_of_two());
+
     let mut end = SYSTEM_LEAVES;
     for (rank, region) in (0..).zip(by_size) {
-        (region.start, region.rank) = (end.next_multiple_of(region.used.next_power_of_two()), rank);
+        region.start = end.next_multiple_of(region.used.next_power_of_two());
+        region.rank = rank;
         end = region.end();
     }
     end.next_power_of_two()

@@ -4,6 +4,7 @@
 //! created, decoded or merged, and a merge is at least as strict as both inputs. Nobody can widen another hub's marking, because
 //! the attribute tree in the owner's log commits to it.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::{Deref, Not};
 use std::sync::Arc;
@@ -121,12 +122,19 @@ impl HandlingRules {
         Self { held: Some(reason), ..Self::new(Tlp::Red) }
     }
 
-    /// The stricter of the two, field by field.
+    /// Combines two sets of rules, taking the stricter value of each field.
+    ///
+    /// Lists that allow are intersected, and lists that forbid or oblige are united. Labels ascend by strictness.
     fn join(&self, other: &Self) -> Self {
-        // An explicit label takes precedence over a default of the same level.
-        let (tlp, stated) = (self.tlp, !self.tlp_is_default).max((other.tlp, !other.tlp_is_default));
+        let tlp_is_default = match self.tlp.cmp(&other.tlp) {
+            Ordering::Greater => self.tlp_is_default,
+            Ordering::Less => other.tlp_is_default,
+            // An explicit label takes precedence over a default of the same level.
+            Ordering::Equal => self.tlp_is_default && other.tlp_is_default,
+        };
+
         Self {
-            tlp,
+            tlp: self.tlp.max(other.tlp),
             pap: self.pap.max(other.pap),
             releasable_to: intersect(&self.releasable_to, &other.releasable_to),
             not_releasable_to: &self.not_releasable_to | &other.not_releasable_to,
@@ -142,7 +150,7 @@ impl HandlingRules {
             strip_attribution: self.strip_attribution || other.strip_attribution,
             languages: &self.languages | &other.languages,
             identifier_role: self.identifier_role.max(other.identifier_role),
-            tlp_is_default: !stated,
+            tlp_is_default,
             held: self.held.max(other.held),
             releasable_to_hubs: intersect(&self.releasable_to_hubs, &other.releasable_to_hubs),
         }
@@ -222,29 +230,35 @@ impl Marking {
 
     /// Checks the limits of lists and texts, which a merge can exceed.
     pub fn check_limits(&self) -> Result<(), MarkingError> {
-        let texts = [
+        let text_lists = [
             ("purposes", &self.purposes),
             ("lawful_bases", &self.lawful_bases),
             ("classifications", &self.classifications),
             ("licences", &self.licences),
             ("languages", &self.languages),
         ];
-        let lists = [
+        let recipient_counts = [
             ("releasable_to", self.releasable_to.as_ref().map_or(0, BTreeSet::len)),
             ("not_releasable_to", self.not_releasable_to.len()),
             ("releasable_to_hubs", self.releasable_to_hubs.as_ref().map_or(0, BTreeSet::len)),
             ("not_releasable_to_hubs", self.not_releasable_to_hubs.len()),
             ("groups", self.groups.as_ref().map_or(0, BTreeSet::len)),
         ];
-        let lengths = lists.into_iter().chain(texts.map(|(field, list)| (field, list.len())));
-        if let Some((field, len)) = lengths.into_iter().find(|(_, len)| *len > MARKING_LIST_MAX) {
-            return Err(MarkingError::TooMany { field, len });
+
+        let text_counts = text_lists.map(|(field, list)| (field, list.len()));
+        for (field, len) in recipient_counts.into_iter().chain(text_counts) {
+            if len > MARKING_LIST_MAX {
+                return Err(MarkingError::TooMany { field, len });
+            }
         }
-        let long = |list: &BTreeSet<String>| list.iter().any(|text| text.len() > MARKING_TEXT_BYTES_MAX);
-        match texts.into_iter().find(|(_, list)| long(list)) {
-            Some((field, _)) => Err(MarkingError::TooLong { field }),
-            None => Ok(()),
+
+        for (field, list) in text_lists {
+            if list.iter().any(|text| text.len() > MARKING_TEXT_BYTES_MAX) {
+                return Err(MarkingError::TooLong { field });
+            }
         }
+
+        Ok(())
     }
 
     /// Wraps `handling`, reusing this marking's allocation if they are equal.

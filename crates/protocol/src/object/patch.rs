@@ -105,60 +105,40 @@ impl Patch {
         if new.restricts(&old) {
             return None;
         }
-        let mut steps = Vec::new();
-        let mut numbers: HashMap<u32, u32> = HashMap::new();
-        let mut units = new.units.iter();
-        for step in diff(old.units.iter().map(EncodedUnit::content), new.units.iter().map(EncodedUnit::content)) {
-            match step {
-                Step::Insert(range) => {
-                    let mut bytes = Vec::new();
-                    units.by_ref().take(range.len()).for_each(|unit| unit.write(unit.marking, &mut bytes));
-                    steps.push(PatchStep::Insert(bytes.into()));
-                }
-                Step::Copy(range) => {
-                    for position in range.clone() {
-                        let before = old.units.get(position)?.marking;
-                        let marking = units.next()?.marking;
-                        let is_mapped = numbers.insert(before, marking).unwrap_or(before) == marking;
-                        match steps.last_mut() {
-                            Some(PatchStep::Copy { count, .. }) if is_mapped && position > range.start => *count += 1,
-                            _ => {
-                                steps.push(PatchStep::Copy { start: u32::try_from(position).ok()?, count: 1, marking })
-                            }
-                        }
-                    }
-                }
-            }
-        }
+
+        let steps = build_steps(&old.units, &new.units)?;
         let target = PatchTarget::of(payload);
         Some(Self { base, target, head: new.head.to_vec().into(), steps, tail: new.tail.to_vec().into() })
     }
 
-    /// Builds the payload, which is not verified yet. `None` if this base does not give the target.
+    /// Applies the patch to `base_payload`. Returns `None` unless the result has the length and digest that the
+    /// patch states. The result must still be verified like any other payload.
     pub fn expand(&self, base_payload: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        let mut unused: Vec<_> = SplitPayload::new(base_payload)?.units.into_iter().map(Some).collect();
-        let length = usize::try_from(self.target.bytes).ok()?;
-        let mut payload = Zeroizing::new(Vec::with_capacity(length.min(base_payload.len() + PATCH_BYTES_MAX)));
-        let mut numbers: HashMap<u32, u32> = HashMap::new();
+        // A unit is taken out of its slot when it is copied, so that none can be copied twice.
+        let mut base_units: Vec<_> = SplitPayload::new(base_payload)?.units.into_iter().map(Some).collect();
+
+        // The stated length is untrusted, so it does not decide the allocation alone.
+        let target_len = usize::try_from(self.target.bytes).ok()?;
+        let mut payload = Zeroizing::new(Vec::with_capacity(target_len.min(base_payload.len() + PATCH_BYTES_MAX)));
+
+        let mut new_marking_numbers: HashMap<u32, u32> = HashMap::new();
         payload.extend_from_slice(self.head.as_slice());
         for step in &self.steps {
             match step {
                 PatchStep::Insert(units) => payload.extend_from_slice(units.as_slice()),
                 PatchStep::Copy { start, count, marking } => {
-                    let units = unused.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
-                    numbers.insert(units.first()?.as_ref()?.marking, *marking);
-                    for unit in units {
-                        let unit = unit.take()?;
-                        unit.write(numbers.get(&unit.marking).copied().unwrap_or(unit.marking), &mut payload);
-                    }
+                    let units = base_units.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
+                    copy_units(units, *marking, &mut new_marking_numbers, &mut payload)?;
                 }
             }
-            if payload.len() > length {
+
+            if payload.len() > target_len {
                 return None;
             }
         }
+
         payload.extend_from_slice(self.tail.as_slice());
-        self.target.matches(&payload).then_some(payload)
+        if self.target.matches(&payload) { Some(payload) } else { None }
     }
 
     /// The canonical bytes.
@@ -178,4 +158,60 @@ impl Patch {
         }
         Ok(patch)
     }
+}
+
+/// Lists the steps that build the units `new` from the units `old`.
+///
+/// A unit refers to its marking by a number, which may differ between the two payloads. Each copy step therefore states
+/// the new number of its first unit, and the reader applies that change to later units with the same old number.
+fn build_steps(old: &[EncodedUnit<'_>], new: &[EncodedUnit<'_>]) -> Option<Vec<PatchStep>> {
+    let mut steps = Vec::new();
+    let mut new_marking_numbers: HashMap<u32, u32> = HashMap::new();
+    let mut new_units = new.iter();
+
+    for step in diff(old.iter().map(EncodedUnit::content), new.iter().map(EncodedUnit::content)) {
+        match step {
+            Step::Insert(range) => {
+                let mut bytes = Vec::new();
+                for unit in new_units.by_ref().take(range.len()) {
+                    unit.write(unit.marking, &mut bytes);
+                }
+                steps.push(PatchStep::Insert(bytes.into()));
+            }
+            Step::Copy(range) => {
+                for position in range.clone() {
+                    let old_marking = old.get(position)?.marking;
+                    let marking = new_units.next()?.marking;
+
+                    // Begin a new step wherever the reader would otherwise assume the wrong number.
+                    let assumed_marking = new_marking_numbers.insert(old_marking, marking).unwrap_or(old_marking);
+                    let extends_step = assumed_marking == marking && position > range.start;
+                    match steps.last_mut() {
+                        Some(PatchStep::Copy { count, .. }) if extends_step => *count += 1,
+                        _ => steps.push(PatchStep::Copy { start: u32::try_from(position).ok()?, count: 1, marking }),
+                    }
+                }
+            }
+        }
+    }
+
+    Some(steps)
+}
+
+/// Moves `units` into `payload` under their new marking numbers. `None` if there are none, or one was already copied.
+fn copy_units(
+    units: &mut [Option<EncodedUnit<'_>>],
+    first_marking: u32,
+    new_marking_numbers: &mut HashMap<u32, u32>,
+    payload: &mut Vec<u8>,
+) -> Option<()> {
+    let first = units.first()?.as_ref()?;
+    new_marking_numbers.insert(first.marking, first_marking);
+
+    for slot in units {
+        let unit = slot.take()?;
+        let marking = new_marking_numbers.get(&unit.marking).copied().unwrap_or(unit.marking);
+        unit.write(marking, payload);
+    }
+    Some(())
 }

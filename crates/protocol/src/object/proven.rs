@@ -56,7 +56,9 @@ impl VerifiedViewCache {
         recorded: impl FnOnce() -> Option<ViewDigest>,
     ) -> Result<VerifiedView, ReadError> {
         let source = || open().map_err(ReadError::Source);
-        // The digest covers the very bytes that were decoded, so a source that changes between passes gains nothing.
+
+        // Decode without verifying, and use the result only if its digest shows that it was verified before. The digest
+        // covers the very bytes that were decoded, so a source that changes between passes gains nothing.
         let mut payload = PayloadHasher::new(source()?, share);
         match read_again(&mut payload, share) {
             Ok(view) => {
@@ -70,6 +72,8 @@ impl VerifiedViewCache {
             Err(error @ ReadError::Source(_)) => return Err(error),
             Err(ReadError::View(_)) => {}
         }
+
+        // The payload is unknown or malformed, so read it again with full verification.
         self.read_new(source()?, share)
     }
 
@@ -277,7 +281,7 @@ mod tests {
         forged[bytes.iter().position(|byte| *byte == b'x').unwrap()] = b'y';
         let passes = std::cell::Cell::new(0);
         let open = || Ok(if passes.replace(passes.get() + 1) == 0 { &bytes[..] } else { &forged[..] });
-        assert!(proven.read(open, &share).is_err());
+        assert!(matches!(proven.read(open, &share), Err(ReadError::View(ViewError::Root))));
         proven.note(&tree.full_view(), &share);
         passes.set(0);
         assert_eq!(in_memory(proven.read(open, &share)), verify(&bytes, &share));

@@ -6,6 +6,7 @@ use crate::codec::encode;
 use crate::diagnostic::ensure;
 use crate::ids::NodeHash;
 use crate::object::attribute_tree::AttributeTree;
+use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::tree_leaf::Salt;
@@ -14,7 +15,7 @@ use crate::object::view::ViewError;
 use crate::object::view::parts::split;
 use crate::object::view::read::{DisclosedLeafHasher, ParsedView, ProofPart, fold, in_memory, read_checked};
 use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
-use crate::object::view::wire::{RedactedPart, UnitOpening, ViewPayload, ViewUnit};
+use crate::object::view::wire::{RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
 
 /// Keeps the units for which `keep` returns true, and replaces the others with hashes.
 ///
@@ -30,7 +31,7 @@ pub fn redact_attributes(
     share: &PublishShare,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
-    rewrite(payload, share, true, keep)
+    rewrite(payload, share, SeedTreeUse::Allowed, keep)
 }
 
 /// The same disclosure in a form of wire versions 1 and 2. A view of a seed tree becomes a redacted copy with explicit salts, under
@@ -44,38 +45,52 @@ pub fn with_explicit_salts<'p>(
 ) -> Result<Cow<'p, [u8]>, ViewError> {
     let payload: Cow<'p, [u8]> = payload.into();
     if in_memory(split(&payload[..], |_| Ok(())))?.has_seed_tree() {
-        return rewrite(&payload, share, false, &|_, _| true).map(Cow::Owned);
+        return rewrite(&payload, share, SeedTreeUse::Forbidden, &|_, _| true).map(Cow::Owned);
     }
     Ok(payload)
 }
 
+/// Verifies `payload` against `share`, and encodes a copy with only the units and attributes that `keep` selects.
+/// The copy verifies under the same Merkle root.
 fn rewrite(
     payload: &[u8],
     share: &PublishShare,
-    allows_seeds: bool,
+    seed_tree: SeedTreeUse,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
     let view = in_memory(read_checked(payload, share))?;
+
     match &view.proof {
         ProofPart::Full(full) => {
+            // A full copy has the seed of all salts, so the whole tree can be rebuilt.
             let tree = AttributeTree::from_units(&view.units, full.native_digest, full.seed.clone())?;
             let keep = |_: usize, unit: &Unit, attribute: Option<&Attribute>| keep(unit, attribute);
-            let cut = if allows_seeds { tree.view_attributes(&keep) } else { tree.view_without_seed_tree(&keep) };
-            Ok(cut?.to_bytes())
-        }
-        ProofPart::Explicit(part) => Ok(encode(&remove(payload, share, &part.rest, &mut |_| Ok(()), keep)?)),
-        ProofPart::Seeded(part) => {
-            let leaves = view.seeded_leaves(part, share)?;
-            let mut attributes = leaves.attributes.iter();
-            let mut salts = leaves.salts();
-            let mut open = |unit: &mut ViewUnit| {
-                attributes.next().and_then(|count| add_salts(unit, *count, &mut salts)).ok_or(ViewError::SeedCount)
+            let redacted = match seed_tree {
+                SeedTreeUse::Allowed => tree.view_attributes(&keep)?,
+                SeedTreeUse::Forbidden => tree.view_without_seed_tree(&keep)?,
             };
-            let mut cut = remove(payload, share, &part.rest, &mut open, keep)?;
-            if allows_seeds {
-                replace_salts_with_seeds(&mut cut, &leaves)?;
+            Ok(redacted.to_bytes())
+        }
+        ProofPart::Explicit(part) => {
+            let redacted = remove(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
+            Ok(encode(&redacted))
+        }
+        ProofPart::Seeded(part) => {
+            // A seed would also reveal the salts of removed leaves. Expand the seeds to one salt per leaf, redact,
+            // and then derive seeds that cover only what remains.
+            let leaves = view.seeded_leaves(part, share)?;
+            let mut attribute_counts = leaves.attributes.iter();
+            let mut salts = leaves.salts();
+            let mut supply_salts = |unit: &mut ViewUnit| {
+                let count = attribute_counts.next().ok_or(ViewError::SeedCount)?;
+                add_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
+            };
+
+            let mut redacted = remove(payload, share, &part.rest, &mut supply_salts, keep)?;
+            if seed_tree == SeedTreeUse::Allowed {
+                replace_salts_with_seeds(&mut redacted, &leaves)?;
             }
-            Ok(encode(&cut))
+            Ok(encode(&redacted))
         }
     }
 }
@@ -102,62 +117,119 @@ fn replace_salts_with_seeds(payload: &mut ViewPayload, source: &SeededLeaves) ->
         }
         part.add_unit(opening.index, &shown);
     }
+
     let rest = payload.redacted.take().ok_or(ViewError::Form)?.rest;
     payload.seeded = Some(part.finish(&source.seeds, rest)?);
     Ok(())
 }
 
 /// Redacts an already redacted copy further, merging the removed leaves into its `hidden` subtrees. The result has explicit salts,
-/// which `open` must add to units that lack them.
+/// which `supply_salts` must add to units that lack them.
 fn remove(
     payload: &[u8],
     share: &PublishShare,
     hidden: &[NodeHash],
-    open: &mut dyn FnMut(&mut ViewUnit) -> Result<(), ViewError>,
+    supply_salts: &mut dyn FnMut(&mut ViewUnit) -> Result<(), ViewError>,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<ViewPayload, ViewError> {
-    let mut openings = DisclosedLeafHasher::new(share.padded_count);
-    let mut disclosed = Subtrees::default();
-    let mut gone = Vec::new();
-    let mut kept = Vec::new();
-    let mut markings = Vec::new();
-    let claimed = ParsedView::read(payload, |sent, table| {
-        let mut sent = sent.clone();
-        open(&mut sent)?;
-        let marking = table.get(sent.marking as usize).ok_or(ViewError::MarkingTable)?;
-        let unit = sent.clone().into_unit(marking.clone());
-        let is_wanted = keep(&unit, None);
-        let mut wanted: Vec<bool> =
-            unit.attributes.iter().map(|attribute| is_wanted && keep(&unit, Some(attribute))).collect();
-        let stays = is_wanted && (wanted.is_empty() || wanted.contains(&true));
-        if stays {
-            let leaves = sent.leaves.iter().zip(&wanted).filter(|(_, wanted)| **wanted).map(|(leaf, _)| leaf.clone());
-            let number = markings.iter().position(|known| known == marking).unwrap_or_else(|| {
-                markings.push(marking.clone());
-                markings.len() - 1
-            });
-            kept.push(ViewUnit { leaves: leaves.collect(), marking: number as u32, ..sent.clone() });
+    let mut redactor = Redactor::new(share.padded_count);
+    in_memory(ParsedView::read(payload, |unit, markings| {
+        let mut unit = unit.clone();
+        supply_salts(&mut unit)?;
+        redactor.redact_unit(&unit, markings, keep)
+    }))?;
+
+    redactor.finish(share.depth(), hidden)
+}
+
+/// Sorts the leaves of a redacted copy into those that stay and those that become hashes.
+struct Redactor {
+    hasher: DisclosedLeafHasher,
+    /// All leaves that the source discloses.
+    source_leaves: Subtrees,
+    /// The nodes that the result hides, in any order.
+    hidden_nodes: Vec<SubtreeNode>,
+    /// The units of the result.
+    units: Vec<ViewUnit>,
+    /// The marking table of the result.
+    markings: Vec<Marking>,
+}
+
+impl Redactor {
+    fn new(tree_leaves: u64) -> Self {
+        Self {
+            hasher: DisclosedLeafHasher::new(tree_leaves),
+            source_leaves: Subtrees::default(),
+            hidden_nodes: Vec::new(),
+            units: Vec::new(),
+            markings: Vec::new(),
         }
-        wanted.insert(0, stays);
-        let mut wanted = wanted.into_iter();
-        openings.open(&sent, table, &mut |index, hash| {
-            disclosed.push_leaf(index, hash);
-            if wanted.next() == Some(false) {
-                gone.push(SubtreeNode { level: 0, index, hash });
+    }
+
+    /// Copies the parts of a unit that `keep` selects to the result, and records the leaf hashes of the other parts.
+    fn redact_unit(
+        &mut self,
+        source: &ViewUnit,
+        source_markings: &[Marking],
+        keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
+    ) -> Result<(), ViewError> {
+        let marking = source_markings.get(source.marking as usize).ok_or(ViewError::MarkingTable)?;
+        let unit = source.clone().into_unit(marking.clone());
+
+        let is_selected = keep(&unit, None);
+        let attribute_flags: Vec<bool> =
+            unit.attributes.iter().map(|attribute| is_selected && keep(&unit, Some(attribute))).collect();
+
+        // A unit that loses all its attributes is removed too.
+        let is_shown = is_selected && (attribute_flags.is_empty() || attribute_flags.contains(&true));
+        if is_shown {
+            self.copy_unit(source, marking, &attribute_flags);
+        }
+
+        // The hasher reports the unit's own leaf first, and then one leaf per attribute.
+        let mut leaf_flags = std::iter::once(is_shown).chain(attribute_flags);
+        self.hasher.open(source, source_markings, &mut |index, hash| {
+            self.source_leaves.push_leaf(index, hash);
+            if leaf_flags.next() == Some(false) {
+                self.hidden_nodes.push(SubtreeNode { level: 0, index, hash });
             }
         })
-    });
-    in_memory(claimed)?;
-    ensure(!kept.is_empty(), ViewError::Empty)?;
-    let mut before = hidden.iter().copied();
-    fold(share.depth(), disclosed.as_slice(), &mut |level, index| {
-        let hash = before.next()?;
-        gone.push(SubtreeNode { level, index, hash });
-        Some(hash)
-    })?;
-    gone.sort_unstable_by_key(SubtreeNode::start);
-    let mut rest = Subtrees::default();
-    gone.into_iter().for_each(|node| rest.push(node));
-    let rest = rest.into_nodes().into_iter().map(|node| node.hash).collect();
-    Ok(ViewPayload { markings, units: kept, full: None, redacted: Some(RedactedPart { rest }), seeded: None })
+    }
+
+    /// Adds a unit to the result, with the attributes whose flag is set.
+    fn copy_unit(&mut self, source: &ViewUnit, marking: &Marking, attribute_flags: &[bool]) {
+        let marking_number = match self.markings.iter().position(|known| known == marking) {
+            Some(number) => number,
+            None => {
+                self.markings.push(marking.clone());
+                self.markings.len() - 1
+            }
+        };
+
+        let mut leaves = Vec::new();
+        for (leaf, &is_shown) in source.leaves.iter().zip(attribute_flags) {
+            if is_shown {
+                leaves.push(leaf.clone());
+            }
+        }
+        self.units.push(ViewUnit { leaves, marking: marking_number as u32, ..source.clone() });
+    }
+
+    /// Builds the payload. `source_hidden` are the hashes of the subtrees that the source already hid.
+    fn finish(mut self, depth: u8, source_hidden: &[NodeHash]) -> Result<ViewPayload, ViewError> {
+        ensure(!self.units.is_empty(), ViewError::Empty)?;
+
+        // Those hashes come without positions. Computing the root asks for each in turn, and so reveals where it lies.
+        let mut hashes = source_hidden.iter().copied();
+        fold(depth, self.source_leaves.as_slice(), &mut |level, index| {
+            let hash = hashes.next()?;
+            self.hidden_nodes.push(SubtreeNode { level, index, hash });
+            Some(hash)
+        })?;
+
+        let merged = Subtrees::from_unsorted(self.hidden_nodes);
+        let rest = merged.as_slice().iter().map(|node| node.hash).collect();
+        let redacted = Some(RedactedPart { rest });
+        Ok(ViewPayload { markings: self.markings, units: self.units, full: None, redacted, seeded: None })
+    }
 }

@@ -66,6 +66,7 @@ impl SeedTree {
         {
             return Some(*seed);
         }
+
         let parent = self.seed(NodePosition { level: node.level + 1, index: node.index / 2 })?;
         let seed = derive(&parent, (node.index % 2) as u8);
         *self.path.get_mut(level)? = Some((node.index, seed));

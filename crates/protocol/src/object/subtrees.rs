@@ -22,6 +22,17 @@ impl SubtreeNode {
 pub(super) struct Subtrees(Vec<SubtreeNode>);
 
 impl Subtrees {
+    /// Merges nodes that do not overlap, given in any order.
+    pub(super) fn from_unsorted(mut nodes: Vec<SubtreeNode>) -> Self {
+        nodes.sort_unstable_by_key(SubtreeNode::start);
+
+        let mut subtrees = Self::default();
+        for node in nodes {
+            subtrees.push(node);
+        }
+        subtrees
+    }
+
     pub(super) fn push_leaf(&mut self, index: u64, hash: NodeHash) {
         self.push(SubtreeNode { level: 0, index, hash });
     }

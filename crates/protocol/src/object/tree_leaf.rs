@@ -130,26 +130,31 @@ impl LeafHasher {
 
 type LeafEncodeResult = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
 
+/// Appends a leaf of the attribute tree to `out`, as the CBOR array `[salt, index, place, marking, value]`.
+///
+/// The place is an attribute's path, or a number for any other kind of leaf. Markings are already encoded, so they
+/// are copied in as they are.
 fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent<'_>) -> LeafEncodeResult {
     Encoder::new(VecWriter(out)).array(5)?.bytes(salt)?.u64(index)?;
+
     match content {
         LeafContent::Native(digest) => Encoder::new(VecWriter(out)).u8(PLACE_NATIVE)?.null()?.bytes(&digest[..])?.ok(),
         LeafContent::Order(runs) => {
-            let mut e = Encoder::new(VecWriter(out));
-            e.u8(PLACE_ORDER)?.null()?;
-            runs.encode(&mut e, &mut ())
+            let mut encoder = Encoder::new(VecWriter(out));
+            encoder.u8(PLACE_ORDER)?.null()?;
+            runs.encode(&mut encoder, &mut ())
         }
         LeafContent::Unit { marking, kind, type_name, uuid, attributes } => {
             Encoder::new(VecWriter(out)).u8(PLACE_UNIT)?;
             out.extend_from_slice(marking);
-            let mut e = Encoder::new(VecWriter(out));
-            e.array(4)?.encode(kind)?.str(type_name)?.encode(uuid)?.u32(*attributes)?.ok()
+            let mut encoder = Encoder::new(VecWriter(out));
+            encoder.array(4)?.encode(kind)?.str(type_name)?.encode(uuid)?.u32(*attributes)?.ok()
         }
         LeafContent::Attribute { marking, prefix, tail, value } => {
-            let mut e = Encoder::new(VecWriter(out));
-            e.array((prefix.len() + tail.len()) as u64)?;
+            let mut encoder = Encoder::new(VecWriter(out));
+            encoder.array((prefix.len() + tail.len()) as u64)?;
             for step in prefix.iter().chain(tail.iter()) {
-                e.encode(step)?;
+                encoder.encode(step)?;
             }
             out.extend_from_slice(marking);
             Encoder::new(VecWriter(out)).str(value)?.ok()

@@ -116,20 +116,24 @@ impl Units {
     /// Iterates over the units at the given ascending indices, unpacking only the pages that contain them.
     pub fn at<'u>(&'u self, numbers: impl Iterator<Item = usize> + 'u) -> impl Iterator<Item = UnitRef<'u>> + 'u {
         let mut pages = self.pages.iter();
-        let mut open = None;
-        let mut next = 0;
-        let mut end = self.ready.len();
+        let mut page_units = None;
+        let mut next_number = 0;
+        let mut page_end = self.ready.len();
+
         numbers.map_while(move |number| {
-            while end <= number {
+            // Advance to the page that holds this unit.
+            while page_end <= number {
                 let page = pages.next()?;
-                (next, end) = (end, end + page.len());
-                open = (number < end).then(|| page.unpack(&self.markings));
+                next_number = page_end;
+                page_end += page.len();
+                page_units = if number < page_end { Some(page.unpack(&self.markings)) } else { None };
             }
-            let passed = number.checked_sub(next)?;
-            next = number + 1;
+
+            let skipped = number.checked_sub(next_number)?;
+            next_number = number + 1;
             match self.ready.get(number) {
                 Some(unit) => Some(UnitRef(UnitStorage::Ready(unit))),
-                None => open.as_mut()?.nth(passed).map(UnitRef::unpacked),
+                None => page_units.as_mut()?.nth(skipped).map(UnitRef::unpacked),
             }
         })
     }
@@ -145,15 +149,19 @@ impl Units {
 
     /// Adds a unit at the end.
     pub fn push(&mut self, unit: Unit) {
-        (self.len, self.values) = (self.len + 1, self.values + unit.attributes.len());
+        self.len += 1;
+        self.values += unit.attributes.len();
+
         if self.ready_bytes < READY_BYTES {
             self.ready_bytes += unit_bytes(&unit);
             return self.ready.push(unit);
         }
+
         let marking = self.numbers.get(&unit.marking).unwrap_or_else(|| {
             self.markings.push(unit.marking.clone());
             self.numbers.add(&unit.marking)
         });
+
         let mut page = self.pages.pop_if(|page| !page.is_full()).unwrap_or_default();
         Arc::make_mut(&mut page).push(unit, marking);
         self.pages.push(page);
@@ -162,7 +170,8 @@ impl Units {
     /// Prepends `first`. Parsers use this for the container, which they finish last.
     #[must_use]
     pub fn behind(mut self, first: Unit) -> Self {
-        (self.len, self.values) = (self.len + 1, self.values + first.attributes.len());
+        self.len += 1;
+        self.values += first.attributes.len();
         self.ready_bytes += unit_bytes(&first);
         self.ready.insert(0, first);
         self

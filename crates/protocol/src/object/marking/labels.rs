@@ -113,7 +113,7 @@ impl IdentifierRole {
 
     /// The tag that declares this role. `Unknown` has none.
     pub fn tag(self) -> Option<&'static str> {
-        Self::TAGS.into_iter().find(|(_, said)| *said == self).map(|(tag, _)| tag)
+        Self::TAGS.into_iter().find(|(_, role)| *role == self).map(|(tag, _)| tag)
     }
 
     /// Parses a role tag.

@@ -34,12 +34,19 @@ impl<'p> SplitPayload<'p> {
     pub(super) fn new(payload: &'p [u8]) -> Option<Self> {
         let mut decoder = Decoder::new(payload);
         decoder.map().ok()?;
-        decoder.u64().ok().filter(|key| *key == MARKINGS)?;
+
+        if decoder.u64().ok()? != MARKINGS {
+            return None;
+        }
         let markings = decoder.decode().ok()?;
-        decoder.u64().ok().filter(|key| *key == UNITS)?;
+
+        if decoder.u64().ok()? != UNITS {
+            return None;
+        }
         let count = decoder.array().ok()??;
         let head = payload.get(..decoder.position())?;
         let units = (0..count).map(|_| EncodedUnit::read(&mut decoder)).collect::<Option<_>>()?;
+
         Some(Self { head, units, tail: payload.get(decoder.position()..)?, markings })
     }
 
@@ -48,14 +55,18 @@ impl<'p> SplitPayload<'p> {
         // A UUID may occur several times, so prefer the unit with the same content.
         let by_content: HashMap<_, u32> = base.units.iter().map(|unit| (unit.content(), unit.marking)).collect();
         let by_uuid: HashMap<_, u32> = base.units.iter().filter_map(|unit| Some((unit.uuid?, unit.marking))).collect();
-        let pairs = self.units.iter().filter_map(|unit| {
-            let before = by_content.get(&unit.content()).or_else(|| by_uuid.get(unit.uuid?))?;
-            Some((*before as usize, unit.marking as usize))
-        });
-        let distinct: HashSet<(usize, usize)> = pairs.collect();
-        distinct.into_iter().any(|(before, now)| {
-            let markings = base.markings.get(before).zip(self.markings.get(now));
-            markings.is_none_or(|(before, now)| !before.at_least_as_strict_as(now))
+
+        // Many units share a marking, so compare each pair of old and new marking only once.
+        let mut pairs = HashSet::new();
+        for unit in &self.units {
+            if let Some(old_marking) = by_content.get(&unit.content()).or_else(|| by_uuid.get(unit.uuid?)) {
+                pairs.insert((*old_marking as usize, unit.marking as usize));
+            }
+        }
+
+        pairs.into_iter().any(|(old, new)| match (base.markings.get(old), self.markings.get(new)) {
+            (Some(old), Some(new)) => !old.at_least_as_strict_as(new),
+            _ => true,
         })
     }
 }
@@ -72,6 +83,7 @@ impl<'p> EncodedUnit<'p> {
                 _ => decoder.skip().ok()?,
             }
         }
+
         let (from, marking, to) = number?;
         let input = decoder.input();
         Some(Self { before: input.get(start..from)?, marking, after: input.get(to..decoder.position())?, uuid })

@@ -1,4 +1,5 @@
 use super::{Patch, PatchBase, PatchStep, PatchTarget, is_patch};
+use crate::codec::CodecError;
 use crate::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
@@ -112,5 +113,5 @@ fn a_wrong_base_and_invalid_steps_give_nothing() {
     assert!(patch.expand(&base).is_none(), "a small patch must not multiply its base");
 
     patch.target.bytes = OBJECT_BYTES_MAX + 1;
-    assert!(Patch::from_bytes(&patch.to_bytes()).is_err());
+    assert!(matches!(Patch::from_bytes(&patch.to_bytes()), Err(CodecError::TooLarge { .. })));
 }

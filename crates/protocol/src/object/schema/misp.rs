@@ -16,28 +16,32 @@ const WRAPPER: &str = "Event";
 const PROPOSAL: &str = "ShadowAttribute";
 
 impl Schema for MispSchema {
+    /// Derives a field's roles from the JSON keys on its path, and from the type of its unit.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
-        let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
+        // A generalised value has the roles of its original.
+        let path = match field.coarser_of() {
+            Some((original_path, _)) => original_path,
+            None => field.path.as_slice(),
+        };
+
         let mut roles = FieldRoles::PLAIN;
-        let mut last = "";
-        let mut is_meta = false;
+        let mut last_key = "";
+        let mut is_under_meta = false;
         for key in keys(path) {
-            (roles, last, is_meta) = (roles | of_subtree(key), key, is_meta || key == "meta");
+            roles = roles | of_subtree(key);
+            last_key = key;
+            is_under_meta |= key == "meta";
         }
-        let is_leaf = matches!(path.last(), Some(PathStep::Key(_)));
-        // A tag may be a plain string in its list.
-        if let (UnitKind::Tag, [holder @ .., PathStep::Key(list), PathStep::Ordinal(_)]) = (unit.kind, path)
-            && list == "Tag"
-        {
-            let is_of_event = holder.iter().all(|step| matches!(step, PathStep::Key(key) if key == WRAPPER));
-            roles = roles | FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(is_of_event);
-        }
+
+        let ends_with_key = matches!(path.last(), Some(PathStep::Key(_)));
+        let is_text_type = matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body");
         roles
-            | of_last_key(unit, last)
-            | of_place(path, last)
-            | FieldRoles::STRUCTURE.when(is_leaf && is_structure(last))
-            | FieldRoles::VOCABULARY.when(!is_meta && !is_filled_in(unit, last))
-            | FieldRoles::FREE_TEXT.when(matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body"))
+            | roles_of_plain_tag(unit, path)
+            | of_last_key(unit, last_key)
+            | of_place(path, last_key)
+            | FieldRoles::STRUCTURE.when(ends_with_key && is_structure(last_key))
+            | FieldRoles::VOCABULARY.when(!is_under_meta && !is_filled_in(unit, last_key))
+            | FieldRoles::FREE_TEXT.when(is_text_type)
             | FieldRoles::PUBLIC.when(unit.type_name.starts_with("Galaxy"))
     }
 
@@ -46,8 +50,12 @@ impl Schema for MispSchema {
             (UnitKind::Attribute, type_name) => type_name,
             (UnitKind::Other, PROPOSAL | "Attribute") => token(unit, "type").unwrap_or_default(),
             // A MISP object such as `email` gets its value type from its name.
-            (_, type_name) => return Some(Self::type_named(type_name)).filter(|it| it.kind != ValueKind::Other),
+            (_, type_name) => {
+                return Some(Self::type_named(type_name)).filter(|named_type| named_type.kind != ValueKind::Other);
+            }
         };
+
+        // An attribute's relation to its MISP object can say more about the value than its type does.
         let relation = token(unit, "object_relation").unwrap_or_default().to_ascii_lowercase();
         let mut value_type = Self::type_named(type_name);
         value_type.is_name |= matches!(relation.as_str(), "name" | "alias" | "entity-name");
@@ -58,6 +66,7 @@ impl Schema for MispSchema {
         if type_name == "text" && VOCABULARY_RELATIONS.contains(&relation.as_str()) {
             value_type.kind = ValueKind::Term;
         }
+
         Some(value_type)
     }
 
@@ -77,7 +86,7 @@ impl Schema for MispSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        holds_value(unit).then(|| named(unit, "value")).flatten()
+        if holds_value(unit) { named(unit, "value") } else { None }
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
@@ -116,6 +125,17 @@ impl MispSchema {
     }
 }
 
+/// The roles of a tag that is a plain string in its list, instead of an object with a name.
+fn roles_of_plain_tag(unit: &Unit, path: &[PathStep]) -> FieldRoles {
+    let [holder @ .., PathStep::Key(list), PathStep::Ordinal(_)] = path else { return FieldRoles::NONE };
+    if unit.kind != UnitKind::Tag || list != "Tag" {
+        return FieldRoles::NONE;
+    }
+
+    let is_event_tag = holder.iter().all(|step| matches!(step, PathStep::Key(key) if key == WRAPPER));
+    FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(is_event_tag)
+}
+
 /// The roles that all fields nested under this JSON key inherit.
 fn of_subtree(key: &str) -> FieldRoles {
     match key {
@@ -132,9 +152,10 @@ fn of_subtree(key: &str) -> FieldRoles {
     }
 }
 
+/// The roles that a field has because of its own JSON key.
 fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
     let is_other = |type_name: &str| unit.kind == UnitKind::Other && unit.type_name == type_name;
-    let shown = match key {
+    let roles = match key {
         "value" => FieldRoles::VALUE.when(holds_value(unit)) | FieldRoles::NAME.when(is_other("GalaxyCluster")),
         "name" => {
             FieldRoles::LABEL.when(unit.kind == UnitKind::Tag) | FieldRoles::PROSE.when(unit.kind == UnitKind::Other)
@@ -151,7 +172,9 @@ fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
         "attribute_count" => return FieldRoles::COUNT,
         _ => return FieldRoles::REFERENCE.when(key.ends_with("uuid")),
     };
-    shown | FieldRoles::DESCRIPTION
+
+    // The fields that did not return early are those that a reviewer is shown.
+    roles | FieldRoles::DESCRIPTION
 }
 
 /// Roles of event-level fields, regardless of the unit that contains them.
@@ -189,6 +212,7 @@ fn holds_value(unit: &Unit) -> bool {
         || unit.kind == UnitKind::Other && matches!(unit.type_name.as_str(), PROPOSAL | "Attribute")
 }
 
+/// Maps a MISP attribute type to the kind of value that it holds.
 fn kind_named(type_name: &str) -> ValueKind {
     match type_name {
         "ip-src" | "ip-dst" => ValueKind::IpAddress,

@@ -5,7 +5,7 @@ mod seed_tree;
 
 use proptest::prelude::*;
 
-use crate::codec;
+use crate::codec::{self, CanonicalViolation, CodecError};
 use crate::ids::{GroupId, LogId, NodeHash, ObjectUuid, ObjectVersion};
 use crate::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX, PARENTS_MAX, UNIT_ATTRIBUTES_MAX};
 use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
@@ -269,7 +269,7 @@ fn an_added_attribute_or_unit_is_refused() {
     let object = sample();
     let mut payload = green_view(&object);
     add_unit(&mut payload);
-    assert!(verify(&payload, &share_of(&object, Tlp::Green)).is_err());
+    assert!(matches!(verify(&payload, &share_of(&object, Tlp::Green)), Err(ViewError::Index)));
 }
 
 #[test]
@@ -367,7 +367,13 @@ fn a_payload_that_is_cut_anywhere_is_refused() {
     let bytes = codec::encode(&green_view(&sample()));
     let share = share_of(&sample(), Tlp::Green);
     for len in 0..bytes.len() {
-        assert!(view::verify(&bytes[..len], &share).is_err(), "{len} bytes");
+        assert!(
+            matches!(
+                view::verify(&bytes[..len], &share),
+                Err(ViewError::Codec(CodecError::NotCanonical { fault: CanonicalViolation::Truncated, .. }))
+            ),
+            "{len} bytes"
+        );
     }
 }
 

@@ -17,9 +17,9 @@ const UNITS_MAX: usize = 512;
 const BYTES_MAX: usize = 256 << 10;
 
 /// Delta tags: what an attribute shares with the attribute at the same position in the previous unit.
-const ALL: u8 = 0;
-const TAIL: u8 = 1;
-const NOTHING: u8 = 2;
+const SAME_PATH_AND_VALUE: u8 = 0;
+const SAME_PATH: u8 = 1;
+const DIFFERENT_PATH: u8 = 2;
 
 #[derive(Clone, Default)]
 pub(super) struct PackedUnitPage {
@@ -51,11 +51,14 @@ impl PackedUnitPage {
 
     /// Adds a unit with the number of its marking to a page that is not full.
     pub(super) fn push(&mut self, unit: Unit, marking: u32) {
-        let steps = self.write(&unit, marking).expect("writing to a Vec cannot fail");
+        let prefix_len = self.write(&unit, marking).expect("writing to a Vec cannot fail");
         self.len += 1;
         self.kinds.insert(unit.kind);
-        self.last = Some((unit, steps)).filter(|_| self.len < UNITS_MAX && self.encoded.len() < BYTES_MAX);
-        if self.is_full() {
+
+        if self.len < UNITS_MAX && self.encoded.len() < BYTES_MAX {
+            self.last = Some((unit, prefix_len));
+        } else {
+            self.last = None;
             // Copy to release the compressor's worst-case allocation.
             self.encoded = lz4_flex::block::compress_prepend_size(&self.encoded).as_slice().to_vec();
         }
@@ -66,14 +69,17 @@ impl PackedUnitPage {
         let mut out = Encoder::new(VecWriter(&mut self.encoded));
         let prefix = unit.prefix();
         out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;
-        let before = self.last.iter().filter(|(_, steps)| *steps == prefix.len());
-        let mut before = before.flat_map(|(before, _)| &before.attributes);
+
+        let mut previous_attributes = match &self.last {
+            Some((previous, prefix_len)) if *prefix_len == prefix.len() => previous.attributes.iter(),
+            _ => [].iter(),
+        };
         for attribute in &unit.attributes {
             let tail = attribute.tail(prefix);
-            match before.next().filter(|before| before.tail(prefix) == tail) {
-                Some(before) if before.value == attribute.value => out.u8(ALL)?,
-                Some(_) => out.u8(TAIL)?.str(&attribute.value)?,
-                None => out.u8(NOTHING)?.encode(tail)?.str(&attribute.value)?,
+            match previous_attributes.next().filter(|previous| previous.tail(prefix) == tail) {
+                Some(previous) if previous.value == attribute.value => out.u8(SAME_PATH_AND_VALUE)?,
+                Some(_) => out.u8(SAME_PATH)?.str(&attribute.value)?,
+                None => out.u8(DIFFERENT_PATH)?.encode(tail)?.str(&attribute.value)?,
             };
         }
         Ok(prefix.len())
@@ -103,36 +109,68 @@ impl<M: AsRef<[Marking]>> Iterator for UnitPageIter<M> {
     type Item = Arc<Unit>;
 
     fn next(&mut self) -> Option<Arc<Unit>> {
-        (self.at < self.encoded.len()).then(|| self.read().expect("packed units are encoded by this process"))
+        if self.at >= self.encoded.len() {
+            return None;
+        }
+        Some(self.read().expect("packed units are encoded by this process"))
     }
 }
 
 impl<M: AsRef<[Marking]>> UnitPageIter<M> {
+    /// Decodes the next unit of the page, which is stored as its differences from the previous unit.
     fn read(&mut self) -> Result<Arc<Unit>, decode::Error> {
-        let mut from = Decoder::new(&self.encoded);
-        from.set_position(self.at);
-        let (kind, type_name, uuid, marking, prefix, count): (_, _, _, usize, Path, _) = from.decode()?;
-        let marking = self.markings.as_ref().get(marking).expect("a packed unit has its marking").clone();
-        let mut attributes = self.last.take().map(|last| Arc::unwrap_or_clone(last).attributes).unwrap_or_default();
+        let mut decoder = Decoder::new(&self.encoded);
+        decoder.set_position(self.at);
+        let (kind, type_name, uuid, marking_number, prefix, count): (_, _, _, usize, Path, _) = decoder.decode()?;
+        let marking = self.markings.as_ref().get(marking_number).expect("a packed unit has its marking").clone();
+
+        // Start from the previous unit's attributes. Their memory is reused unless the caller still holds that unit.
+        let mut attributes = match self.last.take() {
+            Some(previous) => Arc::unwrap_or_clone(previous).attributes,
+            None => Vec::new(),
+        };
         attributes.resize_with(count, || Attribute { path: Path::new(), value: String::new() });
-        let same = self.prefix.iter().zip(&prefix).take_while(|(before, now)| before == now).count();
-        for Attribute { path, value } in &mut attributes {
-            let common = from.u8()?;
-            if common == NOTHING {
-                path.clone_from(&prefix);
-                for step in from.array_iter::<PathStep>()? {
-                    path.push(step?);
-                }
-            } else {
-                path.iter_mut().zip(&prefix).skip(same).for_each(|(step, now)| step.clone_from(now));
-            }
-            if common != ALL {
-                from.str()?.clone_into(value);
-            }
+
+        let unchanged_steps = self.prefix.iter().zip(&prefix).take_while(|(old, new)| old == new).count();
+        for attribute in &mut attributes {
+            apply_attribute_delta(attribute, &mut decoder, &prefix, unchanged_steps)?;
         }
-        (self.at, self.prefix) = (from.position(), prefix);
-        Ok(self.last.insert(Arc::new(Unit { kind, type_name, uuid, marking, attributes })).clone())
+
+        let unit = Arc::new(Unit { kind, type_name, uuid, marking, attributes });
+        self.at = decoder.position();
+        self.prefix = prefix;
+        self.last = Some(Arc::clone(&unit));
+        Ok(unit)
     }
+}
+
+/// Turns an attribute of the previous unit into the one at the same position of the next unit.
+///
+/// All paths of that unit begin with `prefix`, whose first `unchanged_steps` are the same as in the previous unit.
+fn apply_attribute_delta(
+    attribute: &mut Attribute,
+    decoder: &mut Decoder<'_>,
+    prefix: &Path,
+    unchanged_steps: usize,
+) -> Result<(), decode::Error> {
+    let tag = decoder.u8()?;
+
+    if tag == DIFFERENT_PATH {
+        attribute.path.clone_from(prefix);
+        for step in decoder.array_iter::<PathStep>()? {
+            attribute.path.push(step?);
+        }
+    } else {
+        // The path differs at most in its prefix.
+        for (step, new_step) in attribute.path.iter_mut().zip(prefix).skip(unchanged_steps) {
+            step.clone_from(new_step);
+        }
+    }
+
+    if tag != SAME_PATH_AND_VALUE {
+        decoder.str()?.clone_into(&mut attribute.value);
+    }
+    Ok(())
 }
 
 /// Approximate memory use of a unit in bytes.

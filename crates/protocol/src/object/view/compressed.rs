@@ -34,12 +34,17 @@ pub fn compress(view: &[u8]) -> Option<Vec<u8>> {
     if !VIEW_BYTES.contains(&view_bytes) {
         return None;
     }
+
     let block = lz4_flex::block::compress(view);
     let mut padded = (block.len() as u32).to_be_bytes().to_vec();
     padded.extend(block);
     let step = view.len().div_ceil(SIZE_STEPS);
     padded.resize(padded.len().next_multiple_of(step), 0);
-    (padded.len() <= step * SIZE_STEPS / 2).then(|| codec::encode(&CompressedPayload { view_bytes, padded }))
+
+    if padded.len() > step * SIZE_STEPS / 2 {
+        return None;
+    }
+    Some(codec::encode(&CompressedPayload { view_bytes, padded }))
 }
 
 /// Expands a payload that begins with [`PREFIX`]. The result must still be verified.
@@ -49,12 +54,15 @@ pub fn compress(view: &[u8]) -> Option<Vec<u8>> {
 pub fn decompress(payload: &[u8]) -> Result<Vec<u8>, ViewError> {
     let CompressedPayload { view_bytes, padded } = codec::decode(payload, *VIEW_BYTES.end() as usize)?;
     ensure(VIEW_BYTES.contains(&view_bytes), ViewError::Compression)?;
+
     let (block_bytes, rest) = padded.split_first_chunk::<4>().ok_or(ViewError::Compression)?;
     let (block, zeros) =
         rest.split_at_checked(u32::from_be_bytes(*block_bytes) as usize).ok_or(ViewError::Compression)?;
+
     let step = (view_bytes as usize).div_ceil(SIZE_STEPS);
     let is_padded = padded.len() == (4 + block.len()).next_multiple_of(step) && zeros.iter().all(|byte| *byte == 0);
     ensure(is_padded, ViewError::Compression)?;
+
     let mut view = vec![0; view_bytes as usize];
     let written = lz4_flex::block::decompress_into(block, &mut view).ok();
     ensure(written == Some(view.len()), ViewError::Compression)?;

@@ -49,6 +49,7 @@ impl<R: Read> CborItemReader<R> {
 
     /// Decodes the next item, which must be canonical.
     pub(super) fn item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
+        // Fast path: the whole item is in the buffer, and has no extensions.
         let mut decoder = Decoder::new(self.buffer.get(self.at..).unwrap_or_default());
         let front = match self.is_canonical {
             true => decoder.decode().ok().map(|item| (item, decoder.position())),
@@ -58,6 +59,7 @@ impl<R: Read> CborItemReader<R> {
             self.at += length;
             return Ok(item);
         }
+
         let item = self.next(codec::item_end)?;
         codec::decode(item, usize::MAX).map_err(|error| ViewError::from(error).into())
     }
@@ -74,12 +76,13 @@ impl<R: Read> CborItemReader<R> {
 
     /// Makes sure that nothing follows.
     pub(super) fn end(mut self) -> Result<(), ReadError> {
-        match self.at < self.buffer.len() || self.fill()? {
-            true => Err(self.fault(CanonicalViolation::TrailingBytes)),
-            false => Ok(()),
+        if self.at < self.buffer.len() || self.fill()? {
+            return Err(self.fault(CanonicalViolation::TrailingBytes));
         }
+        Ok(())
     }
 
+    /// Reads the head of an array or map with `read`. Its length must be definite and in the shortest form.
     fn head(
         &mut self,
         read: impl Fn(&mut Decoder<'_>) -> Result<Option<u64>, minicbor::decode::Error>,
@@ -96,6 +99,7 @@ impl<R: Read> CborItemReader<R> {
                 Err(error) => Err(CodecError::Shape(error.to_string())),
             }
         };
+
         let head_bytes = self.next(end)?.len();
         let Some(length) = length else { return Err(self.fault(CanonicalViolation::Indefinite)) };
         let is_shortest = head_bytes == codec::head_bytes(length);
@@ -122,12 +126,15 @@ impl<R: Read> CborItemReader<R> {
         if self.is_over {
             return Ok(false);
         }
+
         self.buffer.drain(..self.at);
         self.passed += self.at as u64;
         self.at = 0;
+
         let wanted = self.buffer.len().max(READ_BYTES);
         let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.buffer).map_err(ReadError::Source)?;
         self.is_over = read < wanted;
+
         let len = self.passed + self.buffer.len() as u64;
         if len > OBJECT_BYTES_MAX {
             let error = CodecError::TooLarge { len: len as usize, max: OBJECT_BYTES_MAX as usize };

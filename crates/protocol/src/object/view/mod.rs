@@ -63,16 +63,20 @@ impl VerifiedView {
     /// Keeps the attributes for which `keep(unit index, unit, attribute)` is true, and drops units that become empty.
     #[must_use]
     pub fn only(mut self, keep: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
-        let values = self.units.values();
-        let units = std::mem::take(&mut self.units).into_iter().enumerate();
-        let shown = units.filter_map(|(at, mut unit)| {
-            let mut kept =
-                unit.attributes.iter().map(|attribute| keep(at, &unit, attribute)).collect::<Vec<_>>().into_iter();
-            unit.attributes.retain(|_| kept.next().unwrap_or(false));
-            (!unit.attributes.is_empty()).then_some(unit)
-        });
-        self.units = shown.collect();
-        if self.units.values() != values {
+        let values_before = self.units.values();
+
+        for (index, mut unit) in std::mem::take(&mut self.units).into_iter().enumerate() {
+            // Decide first, because `keep` must see the unit with all its attributes.
+            let flags: Vec<bool> = unit.attributes.iter().map(|attribute| keep(index, &unit, attribute)).collect();
+            let mut flags = flags.into_iter();
+            unit.attributes.retain(|_| flags.next().unwrap_or(false));
+
+            if !unit.attributes.is_empty() {
+                self.units.push(unit);
+            }
+        }
+
+        if self.units.values() != values_before {
             self.full = None;
         }
         self

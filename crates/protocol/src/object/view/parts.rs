@@ -105,44 +105,52 @@ impl std::fmt::Debug for ViewProof {
 /// # Errors
 /// The payload does not have the shape of a view. An error of the source or of `visit` becomes [`ReadError::Source`].
 pub fn split(payload: impl Read, mut visit: impl FnMut(&[u8]) -> io::Result<()>) -> Result<ViewProof, ReadError> {
+    // The payload is a CBOR map: the marking table, the units, and then the entries of the proof.
     let mut payload = CborItemReader::new(payload);
-    let entries = payload.map()?.checked_sub(2).ok_or(ViewError::Form)?;
-    ensure(payload.item::<u64>()? == MARKINGS, ViewError::Form)?;
-    let markings = payload.array()?;
-    ensure(markings <= OBJECT_MARKINGS_MAX as u64, ViewError::MarkingTable)?;
+    let proof_entries = payload.map()?.checked_sub(2).ok_or(ViewError::Form)?;
     let mut proof = ViewProof { markings: Vec::new(), units: 0, entries: Vec::new(), salts: Vec::new() };
-    for _ in 0..markings {
+
+    ensure(payload.item::<u64>()? == MARKINGS, ViewError::Form)?;
+    let marking_count = payload.array()?;
+    ensure(marking_count <= OBJECT_MARKINGS_MAX as u64, ViewError::MarkingTable)?;
+    for _ in 0..marking_count {
         proof.markings.push(payload.raw()?.to_vec().into());
     }
+
     ensure(payload.item::<u64>()? == UNITS, ViewError::Form)?;
     proof.units = payload.array()?;
     let mut detached = Vec::new();
     for number in 0..proof.units {
-        let sent = payload.raw()?;
-        let stripped = take_salts(sent, number, &mut proof.salts)?;
-        let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(sent))?;
-        let marking: u32 = minicbor::decode(unit.marking()).map_err(invalid_shape)?;
-        unit.with_marking(proof.markings.get(marking as usize).ok_or(ViewError::MarkingTable)?, &mut detached);
+        // Detach the unit from this payload: move its salts to the proof, and replace its marking's number with the
+        // marking.
+        let encoded = payload.raw()?;
+        let stripped = take_salts(encoded, number, &mut proof.salts)?;
+        let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
+        let marking_number: u32 = minicbor::decode(unit.marking()).map_err(invalid_shape)?;
+        let marking = proof.markings.get(marking_number as usize).ok_or(ViewError::MarkingTable)?;
+        unit.with_marking(marking, &mut detached);
         visit(&detached).map_err(ReadError::Source)?;
     }
-    for _ in 0..entries {
+
+    for _ in 0..proof_entries {
         proof.entries.push((payload.item()?, payload.raw()?.to_vec().into()));
     }
     payload.end()?;
+
     Ok(proof)
 }
 
 /// Appends a unit's explicit salts to `salts`, and returns the unit without them. `None` leaves it as it is: it has no salts, or has
 /// extension keys, which encoding it again would lose.
-fn take_salts(sent: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option<Vec<u8>>, ViewError> {
-    if !UnitBytes::parse(sent)?.may_have_opening {
+fn take_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option<Vec<u8>>, ViewError> {
+    if !UnitBytes::parse(encoded)?.may_have_opening {
         return Ok(None);
     }
-    Ok(codec::decode_front::<ViewUnit>(sent).map(|(mut unit, _)| {
-        let leaves = unit.leaves.iter_mut().map(|leaf| leaf.opened.take()).collect();
-        salts.extend(encode(&ExplicitSalts { unit: number, opening: unit.opening.take(), leaves }));
-        encode(&unit)
-    }))
+    let Some((mut unit, _)) = codec::decode_front::<ViewUnit>(encoded) else { return Ok(None) };
+
+    let leaves = unit.leaves.iter_mut().map(|leaf| leaf.opened.take()).collect();
+    salts.extend(encode(&ExplicitSalts { unit: number, opening: unit.opening.take(), leaves }));
+    Ok(Some(encode(&unit)))
 }
 
 /// Decodes a detached unit of a view that was verified.
@@ -160,6 +168,7 @@ pub fn join<U: AsRef<[u8]>, I: Iterator<Item = io::Result<U>>>(proof: ViewProof,
     let mut front = head(|e| e.map(entries)?.u64(MARKINGS)?.array(proof.markings.len() as u64)?.ok());
     proof.markings.iter().for_each(|marking| front.extend_from_slice(marking));
     front.extend(head(|e| e.u64(UNITS)?.array(proof.units)?.ok()));
+
     let numbers = (0u32..).zip(&proof.markings).map(|(number, marking)| (marking.to_vec(), encode(&number))).collect();
     JoinedView { proof, units, numbers, next: 0, salts_read: 0, buffer: Cursor::new(front), is_finished: false }
 }
@@ -180,11 +189,15 @@ pub struct JoinedView<I> {
 impl<I> JoinedView<I> {
     /// Fills the buffer with the next unit, or with the end of the payload if there is none.
     fn refill(&mut self, unit: Option<&[u8]>) -> Result<(), ViewError> {
-        ensure(unit.is_some() == (self.next < self.proof.units), ViewError::UnitCount)?;
+        let expects_unit = self.next < self.proof.units;
+        ensure(unit.is_some() == expects_unit, ViewError::UnitCount)?;
+
         self.buffer.set_position(0);
         let buffer = self.buffer.get_mut();
         buffer.clear();
+
         let Some(unit) = unit else {
+            // The entries of the proof follow the last unit.
             for (key, value) in &self.proof.entries {
                 buffer.extend(encode(key));
                 buffer.extend_from_slice(value);
@@ -192,20 +205,38 @@ impl<I> JoinedView<I> {
             self.is_finished = true;
             return Ok(());
         };
+
+        // In a payload, a unit refers to its marking by its number in the marking table.
         let unit = UnitBytes::parse(unit)?;
-        unit.with_marking(self.numbers.get(unit.marking()).ok_or(ViewError::MarkingTable)?, buffer);
-        let mut pending = Decoder::new(self.proof.salts.get(self.salts_read..).unwrap_or_default());
-        let mut ahead = pending.clone();
-        if ahead.array().is_ok() && ahead.u64().ok() == Some(self.next) {
-            let salts: ExplicitSalts = pending.decode().map_err(invalid_shape)?;
-            self.salts_read += pending.position();
-            let mut unit: ViewUnit = minicbor::decode(buffer).map_err(invalid_shape)?;
-            ensure(unit.leaves.len() == salts.leaves.len(), ViewError::Form)?;
-            unit.opening = salts.opening;
-            unit.leaves.iter_mut().zip(salts.leaves).for_each(|(leaf, opened)| leaf.opened = opened);
-            *buffer = encode(&unit);
-        }
+        let marking_number = self.numbers.get(unit.marking()).ok_or(ViewError::MarkingTable)?;
+        unit.with_marking(marking_number, buffer);
+        self.restore_salts()?;
+
         self.next += 1;
+        Ok(())
+    }
+
+    /// Puts the explicit salts back into the unit in the buffer, if the proof has any for it.
+    fn restore_salts(&mut self) -> Result<(), ViewError> {
+        let mut decoder = Decoder::new(self.proof.salts.get(self.salts_read..).unwrap_or_default());
+        let mut lookahead = decoder.clone();
+        let is_for_this_unit = lookahead.array().is_ok() && lookahead.u64().ok() == Some(self.next);
+        if !is_for_this_unit {
+            return Ok(());
+        }
+
+        let salts: ExplicitSalts = decoder.decode().map_err(invalid_shape)?;
+        self.salts_read += decoder.position();
+
+        let buffer = self.buffer.get_mut();
+        let mut unit: ViewUnit = minicbor::decode(buffer).map_err(invalid_shape)?;
+        ensure(unit.leaves.len() == salts.leaves.len(), ViewError::Form)?;
+        unit.opening = salts.opening;
+        for (leaf, opened) in unit.leaves.iter_mut().zip(salts.leaves) {
+            leaf.opened = opened;
+        }
+
+        *buffer = encode(&unit);
         Ok(())
     }
 }

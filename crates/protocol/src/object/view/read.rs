@@ -8,6 +8,7 @@ use super::seeded::SeededLeaves;
 use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, ViewUnit};
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{CodecError, encode};
+use crate::diagnostic::ensure;
 use crate::ids::{NodeHash, ObjectRoot};
 use crate::limits::{ATTRIBUTES_MAX, EXTENSION_KEY_MIN, OBJECT_MARKINGS_MAX, PATH_STEPS_MAX, UNIT_TYPE_BYTES_MAX};
 use crate::object::attribute_tree::AttributeTree;
@@ -17,7 +18,7 @@ use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::tree_leaf::{LeafContent, LeafHasher, parent};
-use crate::object::unit::Attribute;
+use crate::object::unit::{Attribute, Unit};
 use crate::object::units::Units;
 
 /// Verifies a received payload against its PUBLISH log record.
@@ -65,9 +66,15 @@ pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, V
 pub(in crate::object) struct ParsedView {
     markings: Vec<Marking>,
     pub(in crate::object) units: Units,
-    /// For each unit, the number of its marking and how many attributes it shows.
-    shapes: Vec<(u32, u32)>,
+    /// One for each unit.
+    shapes: Vec<UnitShape>,
     pub(in crate::object) proof: ProofPart,
+}
+
+/// What verification needs to know about a unit's wire form.
+struct UnitShape {
+    marking_number: u32,
+    disclosed_attributes: u32,
 }
 
 /// The part of a payload that ties its units to the root.
@@ -86,94 +93,57 @@ impl ParsedView {
         Self::of_items(CborItemReader::new(payload), visit)
     }
 
+    /// Parses a payload, which is a CBOR map of the marking table, the units and one proof, in that order.
     fn of_items(
         mut payload: CborItemReader<impl Read>,
         mut visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
     ) -> Result<Self, ReadError> {
-        let mut entries = payload.map()?;
-        let mut key = |payload: &mut CborItemReader<_>| match entries.checked_sub(1) {
-            Some(left) => {
-                entries = left;
-                payload.item::<u64>().map(Some)
-            }
-            None => Ok(None),
-        };
-        let unknown = || ReadError::from(ViewError::Codec(CodecError::UnknownContent));
-        if key(&mut payload)? != Some(MARKINGS) {
-            return Err(unknown());
+        let entries = payload.map()?;
+        let unknown_content = || ViewError::Codec(CodecError::UnknownContent);
+
+        if entries < 1 || payload.item::<u64>()? != MARKINGS {
+            return Err(unknown_content().into());
         }
-        let markings = markings(&mut payload)?;
-        if key(&mut payload)? != Some(UNITS) {
-            return Err(unknown());
+        let markings = read_markings(&mut payload)?;
+
+        if entries < 2 || payload.item::<u64>()? != UNITS {
+            return Err(unknown_content().into());
         }
-        let mut units = Units::default();
-        let mut paths = PathSizeBudget::default();
-        let lengths: Vec<usize> = markings.iter().map(|marking| encode(marking).len()).collect();
-        let mut next = 0;
-        let mut shapes = Vec::new();
-        for _ in 0..payload.array()? {
-            let unit: ViewUnit = payload.item()?;
-            check_limits(&unit, &units)?;
-            let marking_bytes = *lengths.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
-            paths.add(unit.leaves.len(), unit.paths_bytes(), marking_bytes).map_err(ViewError::from)?;
-            // In a canonical table, markings are distinct, all used, and in order of first use.
-            if unit.marking > next {
-                return Err(ViewError::MarkingTable.into());
-            }
-            next = next.max(unit.marking + 1);
-            let marking = markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?.clone();
-            visit(&unit, &markings)?;
-            shapes.push((unit.marking, unit.leaves.len() as u32));
-            units.push(unit.into_unit(marking));
-        }
-        if units.is_empty() {
-            return Err(ViewError::Empty.into());
-        }
-        let distinct: BTreeSet<&Marking> = markings.iter().collect();
-        if next as usize != markings.len() || distinct.len() != markings.len() {
-            return Err(ViewError::MarkingTable.into());
-        }
-        let mut proofs = Vec::new();
-        let mut last = UNITS;
-        while let Some(key) = key(&mut payload)? {
-            match key {
-                FULL if last < key => proofs.push(ProofPart::Full(payload.item()?)),
-                REDACTED if last < key => proofs.push(ProofPart::Explicit(payload.item()?)),
-                TREE_FULL if last < key => proofs.push(ProofPart::Full(payload.item::<FullPart>()?.with_seed_tree())),
-                SEEDED if last < key => proofs.push(ProofPart::Seeded(payload.item()?)),
-                EXTENSION_KEY_MIN.. if last < key => payload.pass()?,
-                _ => return Err(unknown()),
-            }
-            last = key;
-        }
-        payload.end()?;
-        let proof = proofs.pop().filter(|_| proofs.is_empty()).ok_or(ViewError::Form)?;
+        let (units, shapes) = read_units(&mut payload, &markings, &mut visit)?;
+
+        let proof = read_proof(payload, entries - 2)?;
         Ok(Self { markings, units, shapes, proof })
     }
 
-    /// Verifies the payload against `share`. `opened` counts the units with an opening; `disclosed` holds their subtree hashes.
-    fn check(&self, share: &PublishShare, opened: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
+    /// Verifies that this view's Merkle root and markings agree with the PUBLISH record `share`.
+    ///
+    /// `salted_units` counts the units that came with explicit salts, and `disclosed` holds the hashes of their
+    /// leaves.
+    fn check(&self, share: &PublishShare, salted_units: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
         // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
         if self.markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
             return Err(ViewError::ShareMarkingTooWeak);
         }
+
+        // An explicit proof needs salts on every unit. The other two derive them from seeds, and allow none.
         let root = match &self.proof {
-            ProofPart::Full(full) if opened == 0 => {
+            ProofPart::Full(full) if salted_units == 0 => {
                 let tree = AttributeTree::from_units(&self.units, full.native_digest, full.seed.clone())?;
                 if tree.padded_count() != share.padded_count {
                     return Err(ViewError::PaddedCount { found: tree.padded_count(), expected: share.padded_count });
                 }
                 tree.object_root()
             }
-            ProofPart::Explicit(part) if opened == self.units.len() => {
+            ProofPart::Explicit(part) if salted_units == self.units.len() => {
                 self.redacted_root(share, disclosed, &part.rest)?
             }
-            ProofPart::Seeded(part) if opened == 0 => {
+            ProofPart::Seeded(part) if salted_units == 0 => {
                 let disclosed = self.hash_seeded(&self.seeded_leaves(part, share)?)?;
                 self.redacted_root(share, &disclosed, &part.rest)?
             }
             _ => return Err(ViewError::Form),
         };
+
         if root == share.object_root { Ok(()) } else { Err(ViewError::Root) }
     }
 
@@ -187,6 +157,7 @@ impl ParsedView {
         if !self.units.iter().all(|unit| coarser::are_consistent(&unit, ValueNeeded::No)) {
             return Err(ViewError::Object(ObjectError::CoarserForm));
         }
+
         let mut rest = rest.iter().copied();
         let root = fold(share.depth(), disclosed.as_slice(), &mut |_, _| rest.next())?;
         if rest.next().is_some() { Err(ViewError::RestCount) } else { Ok(root) }
@@ -198,32 +169,32 @@ impl ParsedView {
         part: &SeededPart,
         share: &PublishShare,
     ) -> Result<SeededLeaves, ViewError> {
-        SeededLeaves::new(part, self.shapes.iter().map(|(_, shown)| *shown), share.padded_count)
+        SeededLeaves::new(part, self.shapes.iter().map(|shape| shape.disclosed_attributes), share.padded_count)
     }
 
+    /// Hashes the disclosed leaves of a redacted copy, with the indices and salts that its seeds give.
     fn hash_seeded(&self, leaves: &SeededLeaves) -> Result<Subtrees, ViewError> {
         let markings: Vec<Vec<u8>> = self.markings.iter().map(encode).collect();
         let mut hasher = LeafHasher::default();
         let mut disclosed = Subtrees::default();
         let mut salts = leaves.salts();
-        let mut put = |content: &LeafContent<'_>| -> Result<(), ViewError> {
+
+        for ((unit, shape), &attributes) in self.units.iter().zip(&self.shapes).zip(&leaves.attributes) {
+            let marking = markings.get(shape.marking_number as usize).ok_or(ViewError::MarkingTable)?;
+
+            // The unit's own leaf commits to the number of all its attributes, withheld ones included.
+            let Unit { kind, ref type_name, uuid, .. } = *unit;
+            let content = LeafContent::Unit { marking, kind, type_name, uuid, attributes };
             let (index, salt) = salts.next().ok_or(ViewError::SeedCount)?;
-            disclosed.push_leaf(index, hasher.hash(&salt, index, content));
-            Ok(())
-        };
-        for ((unit, (marking, _)), &attributes) in self.units.iter().zip(&self.shapes).zip(&leaves.attributes) {
-            let marking = markings.get(*marking as usize).ok_or(ViewError::MarkingTable)?;
-            put(&LeafContent::Unit {
-                marking,
-                kind: unit.kind,
-                type_name: &unit.type_name,
-                uuid: unit.uuid,
-                attributes,
-            })?;
+            disclosed.push_leaf(index, hasher.hash(&salt, index, &content));
+
             for Attribute { path, value } in &unit.attributes {
-                put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value })?;
+                let content = LeafContent::Attribute { marking, prefix: path, tail: &[], value };
+                let (index, salt) = salts.next().ok_or(ViewError::SeedCount)?;
+                disclosed.push_leaf(index, hasher.hash(&salt, index, &content));
             }
         }
+
         Ok(disclosed)
     }
 
@@ -237,12 +208,80 @@ impl ParsedView {
 }
 
 /// Reads the marking table. Checks the count first, because a marking of three bytes needs about a hundred in memory.
-fn markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Marking>, ReadError> {
+fn read_markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Marking>, ReadError> {
     let number = payload.array()?;
     if number > OBJECT_MARKINGS_MAX as u64 {
         return Err(ViewError::from(ObjectError::TooManyMarkings).into());
     }
     (0..number).map(|_| payload.item()).collect()
+}
+
+/// Reads a payload's array of units within the size limits, and calls `visit` with each.
+///
+/// Also checks that the table `markings` is canonical: its entries are distinct, all used, and in order of first use.
+fn read_units(
+    payload: &mut CborItemReader<impl Read>,
+    markings: &[Marking],
+    mut visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
+) -> Result<(Units, Vec<UnitShape>), ReadError> {
+    let marking_sizes: Vec<usize> = markings.iter().map(|marking| encode(marking).len()).collect();
+    let mut budget = PathSizeBudget::default();
+    let mut markings_used = 0;
+    let mut units = Units::default();
+    let mut shapes = Vec::new();
+
+    for _ in 0..payload.array()? {
+        let unit: ViewUnit = payload.item()?;
+
+        // Enforce the limits before the unit's paths are expanded in memory.
+        check_limits(&unit, &units)?;
+        let marking_bytes = *marking_sizes.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
+        budget.add(unit.leaves.len(), unit.paths_bytes(), marking_bytes).map_err(ViewError::from)?;
+
+        // A unit may have a marking that was used before, or the first unused one.
+        ensure(unit.marking <= markings_used, ViewError::MarkingTable)?;
+        markings_used = markings_used.max(unit.marking + 1);
+        let marking = markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?.clone();
+
+        visit(&unit, markings)?;
+        shapes.push(UnitShape { marking_number: unit.marking, disclosed_attributes: unit.leaves.len() as u32 });
+        units.push(unit.into_unit(marking));
+    }
+    ensure(!units.is_empty(), ViewError::Empty)?;
+
+    let distinct: BTreeSet<&Marking> = markings.iter().collect();
+    ensure(markings_used as usize == markings.len(), ViewError::MarkingTable)?;
+    ensure(distinct.len() == markings.len(), ViewError::MarkingTable)?;
+
+    Ok((units, shapes))
+}
+
+/// Reads the last `entries` entries of a payload's map. Exactly one must be a proof, and all others extensions.
+fn read_proof(mut payload: CborItemReader<impl Read>, entries: u64) -> Result<ProofPart, ReadError> {
+    let mut proofs = Vec::new();
+    let mut previous_key = UNITS;
+
+    for _ in 0..entries {
+        // The keys of a canonical map strictly ascend.
+        let key: u64 = payload.item()?;
+        ensure(key > previous_key, ViewError::Codec(CodecError::UnknownContent))?;
+        previous_key = key;
+
+        match key {
+            FULL => proofs.push(ProofPart::Full(payload.item()?)),
+            REDACTED => proofs.push(ProofPart::Explicit(payload.item()?)),
+            TREE_FULL => proofs.push(ProofPart::Full(payload.item::<FullPart>()?.with_seed_tree())),
+            SEEDED => proofs.push(ProofPart::Seeded(payload.item()?)),
+            EXTENSION_KEY_MIN.. => payload.pass()?,
+            _ => return Err(ViewError::Codec(CodecError::UnknownContent).into()),
+        }
+    }
+    payload.end()?;
+
+    match proofs.pop() {
+        Some(proof) if proofs.is_empty() => Ok(proof),
+        _ => Err(ViewError::Form.into()),
+    }
 }
 
 fn check_limits(unit: &ViewUnit, before: &Units) -> Result<(), ViewError> {
@@ -283,21 +322,28 @@ impl DisclosedLeafHasher {
         put: &mut dyn FnMut(u64, NodeHash),
     ) -> Result<(), ViewError> {
         let Some(opening) = &unit.opening else {
+            // Units with and without explicit salts must not be mixed.
             let is_whole = unit.leaves.iter().all(|leaf| leaf.opened.is_none());
             return if is_whole && self.units == 0 { Ok(()) } else { Err(ViewError::Form) };
         };
-        let end = opening.index.checked_add(1 + u64::from(opening.attributes)).filter(|end| *end <= self.total);
-        let end = end.ok_or(ViewError::Index)?;
-        if opening.index < self.next {
+
+        // The unit takes one leaf for itself and one per attribute. They must lie in the tree, after the previous unit.
+        let end = opening.index.checked_add(1 + u64::from(opening.attributes)).ok_or(ViewError::Index)?;
+        if end > self.total || opening.index < self.next {
             return Err(ViewError::Index);
         }
+
+        // Each marking is encoded once, on first use.
         for marking in markings.iter().take(unit.marking as usize + 1).skip(self.encoded.len()) {
             self.encoded.push(encode(marking));
         }
         let marking = self.encoded.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
+
         let ViewUnit { kind, ref type_name, uuid, .. } = *unit;
         let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
         put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
+
+        // Withheld attributes leave gaps, but the disclosed ones must ascend and stay within the unit.
         let mut lowest = opening.index + 1;
         for leaf in &unit.leaves {
             let (offset, salt) = leaf.opened.as_ref().ok_or(ViewError::Form)?;
@@ -306,11 +352,14 @@ impl DisclosedLeafHasher {
                 return Err(ViewError::Index);
             }
             lowest = index + 1;
+
             let content =
                 LeafContent::Attribute { marking, prefix: &unit.prefix, tail: &leaf.tail, value: &leaf.value };
             put(index, self.hasher.hash(salt, index, &content));
         }
-        (self.next, self.units) = (end, self.units + 1);
+
+        self.next = end;
+        self.units += 1;
         Ok(())
     }
 }

@@ -76,6 +76,7 @@ impl SeededPartBuilder {
                 wanted.next();
             }
         }
+
         ensure(wanted.next().is_none(), ViewError::SeedCount)?;
         Ok(SeededPart { rest, seeds, gaps: self.gaps })
     }
@@ -89,28 +90,44 @@ pub(in crate::object) struct SeededLeaves {
 }
 
 impl SeededLeaves {
-    /// `shown` gives the number of disclosed attributes of each unit, and `total` is the number of leaves in the tree.
+    /// Works out which leaves a redacted copy discloses, and pairs its seeds with the subtrees that cover those
+    /// leaves.
+    ///
+    /// `shown` gives the number of disclosed attributes of each unit, and `total` is the number of leaves in the
+    /// tree.
     pub(super) fn new(part: &SeededPart, shown: impl Iterator<Item = u32>, total: u64) -> Result<Self, ViewError> {
         let mut gaps = part.gaps.iter().peekable();
         let mut disclosed = LeafRanges::default();
         let mut attributes = Vec::new();
-        let mut next = SYSTEM_LEAVES;
-        for (number, shown) in (0u32..).zip(shown) {
-            let gap = gaps.next_if(|gap| gap.unit == number);
-            let skipped = gap.map_or(0, |gap| gap.skipped);
-            let withheld = gap.map(|gap| gap.withheld.as_slice()).unwrap_or_default();
-            let count = u32::try_from(shown as usize + withheld.len()).map_err(|_| ViewError::Index)?;
-            ensure(gap.is_none() || skipped > 0 || !withheld.is_empty(), ViewError::Index)?;
+        let mut next_leaf = SYSTEM_LEAVES;
+
+        for (unit_number, shown_count) in (0u32..).zip(shown) {
+            // A gap counts the hidden leaves before a unit, and lists its withheld attributes. It must not be empty.
+            let (skipped, withheld) = match gaps.next_if(|gap| gap.unit == unit_number) {
+                Some(gap) if gap.skipped == 0 && gap.withheld.is_empty() => return Err(ViewError::Index),
+                Some(gap) => (gap.skipped, gap.withheld.as_slice()),
+                None => (0, [].as_slice()),
+            };
+
+            // The withheld offsets must ascend, and stay below the number of attributes.
+            let count = u32::try_from(shown_count as usize + withheld.len()).map_err(|_| ViewError::Index)?;
             ensure(withheld.iter().chain([&count]).is_sorted_by(|a, b| a < b), ViewError::Index)?;
-            let index = next.saturating_add(skipped);
-            next = index.checked_add(1 + u64::from(count)).filter(|end| *end <= total).ok_or(ViewError::Index)?;
-            disclosed.add_unit(index..next, withheld);
+
+            let start = next_leaf.saturating_add(skipped);
+            let end = start.checked_add(1 + u64::from(count)).ok_or(ViewError::Index)?;
+            ensure(end <= total, ViewError::Index)?;
+
+            disclosed.add_unit(start..end, withheld);
             attributes.push(count);
+            next_leaf = end;
         }
         ensure(gaps.next().is_none(), ViewError::Index)?;
+
+        // There must be exactly one seed for each subtree.
         let mut nodes = disclosed.into_nodes();
         let seeds: Vec<_> = part.seeds.iter().zip(nodes.by_ref()).map(|(seed, node)| (node, **seed)).collect();
         ensure(seeds.len() == part.seeds.len() && nodes.next().is_none(), ViewError::SeedCount)?;
+
         Ok(Self { seeds, attributes })
     }
 

@@ -19,6 +19,14 @@ pub(super) const SEEDED: u64 = 5;
 /// Spare capacity in a decoded path, so that prepending a typical prefix (`Event`, `Attribute`, UUID) does not reallocate.
 const USUAL_PREFIX_STEPS: usize = 3;
 
+/// Whether a payload may carry the seeds of a seed tree, which only readers of wire version 3 know.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::object) enum SeedTreeUse {
+    Allowed,
+    /// A view of a seed tree gets explicit salts, even if it hides nothing.
+    Forbidden,
+}
+
 /// A whole payload. Large ones are read and written part by part instead.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -212,22 +220,22 @@ struct ViewLeafRef<'u> {
 impl<'u> ViewUnitRef<'u> {
     /// Includes all attributes and no salts, as in a full copy.
     pub(super) fn whole(unit: &'u Unit, marking: u32) -> Self {
-        Self::with_leaves(unit, marking, None, |_| Some(None))
+        let mut view_unit = Self::without_attributes(unit, marking, None);
+        for attribute in &unit.attributes {
+            view_unit.push_attribute(attribute, None);
+        }
+        view_unit
     }
 
-    /// Includes the attributes for which `open(offset)` is `Some`. The inner option holds the offset and an explicit salt.
-    pub(super) fn with_leaves(
-        unit: &'u Unit,
-        marking: u32,
-        opening: Option<UnitOpening>,
-        mut open: impl FnMut(u32) -> Option<Option<(u32, ByteArray<SALT_BYTES>)>>,
-    ) -> Self {
+    pub(super) fn without_attributes(unit: &'u Unit, marking: u32, opening: Option<UnitOpening>) -> Self {
         let prefix = unit.prefix();
-        let mut leaves = Vec::with_capacity(unit.attributes.len());
-        leaves.extend((0u32..).zip(&unit.attributes).filter_map(|(offset, attribute)| {
-            Some(ViewLeafRef { opened: open(offset)?, tail: attribute.tail(prefix), value: &attribute.value })
-        }));
+        let leaves = Vec::with_capacity(unit.attributes.len());
         Self { kind: unit.kind, type_name: &unit.type_name, uuid: unit.uuid, marking, leaves, prefix, opening }
+    }
+
+    /// Discloses one attribute of the unit. With explicit salts, `opened` holds its offset in the unit and its salt.
+    pub(super) fn push_attribute(&mut self, attribute: &'u Attribute, opened: Option<(u32, ByteArray<SALT_BYTES>)>) {
+        self.leaves.push(ViewLeafRef { opened, tail: attribute.tail(self.prefix), value: &attribute.value });
     }
 }
 

@@ -1,19 +1,22 @@
 //! Encodes outgoing views. The encoding is cached unless it is too large.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::ViewError;
 use super::seeded::SeededPartBuilder;
 use super::wire::{
-    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, UnitOpening, ViewUnitRef,
-    head,
+    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeedTreeUse, SeededPart, TREE_FULL, UNITS, UnitOpening,
+    ViewUnitRef, head,
 };
 use crate::codec::{VecWriter, encode};
+use crate::ids::NodeHash;
 use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::seed_tree::NodePosition;
+use crate::object::tree_leaf::Salts;
 use crate::object::unit::{Attribute, Unit};
 
 /// Encoded payloads up to this size are cached.
@@ -43,58 +46,115 @@ enum RedactionProof {
     Seeded(SeededPart),
 }
 
+/// The units and attributes that a view discloses.
+struct Selection {
+    /// Disclosure flags, as in [`Redaction`].
+    flags: Vec<bool>,
+    /// The disclosed units.
+    units: Vec<SelectedUnit>,
+    /// For each region of the layout, whether it has a disclosed unit.
+    region_flags: Vec<bool>,
+}
+
+struct SelectedUnit {
+    /// The index of the unit's own leaf in the tree.
+    first_leaf: u64,
+    /// Where the flags of its attributes are in [`Selection::flags`].
+    attribute_flags: Range<usize>,
+}
+
+impl Selection {
+    /// Asks `keep` about each unit and its attributes, and records where the disclosed units lie in the tree.
+    fn new(tree: &AttributeTree<'_>, keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool) -> Self {
+        let layout = &tree.layout;
+        let mut flags = Vec::with_capacity(tree.units.len() + tree.units.values());
+        let mut units = Vec::new();
+        let mut region_flags = vec![false; layout.regions.len()];
+
+        // Units are visited in document order, but each takes the next free leaves in the region of its marking.
+        let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
+        for (number, (unit, &region)) in tree.units.iter().zip(&layout.of_units).enumerate() {
+            let start = flags.len();
+            let is_disclosed = push_unit_flags(&mut flags, &unit, &|attribute| keep(number, &unit, attribute));
+
+            let Some(next_leaf) = next_leaves.get_mut(region as usize) else { continue };
+            let Some(is_region_disclosed) = region_flags.get_mut(region as usize) else { continue };
+            if is_disclosed {
+                units.push(SelectedUnit { first_leaf: *next_leaf, attribute_flags: start + 1..flags.len() });
+                *is_region_disclosed = true;
+            }
+            *next_leaf += 1 + unit.attributes.len() as u64;
+        }
+
+        Self { flags, units, region_flags }
+    }
+
+    /// Layout indices of the regions with a disclosed unit, in tree order.
+    fn list_disclosed_regions(&self, tree: &AttributeTree<'_>) -> Vec<u32> {
+        let regions = tree.layout.in_tree_order().into_iter().map(|(index, _)| index);
+        regions.filter(|index| self.region_flags.get(*index as usize) == Some(&true)).collect()
+    }
+
+    /// Derives the seeds that give the salts of the disclosed leaves, and of no others.
+    fn build_seeded_proof(
+        &mut self,
+        tree: &AttributeTree<'_>,
+        hidden_hashes: Vec<NodeHash>,
+    ) -> Result<SeededPart, ViewError> {
+        self.units.sort_unstable_by_key(|unit| unit.first_leaf);
+
+        let mut builder = SeededPartBuilder::new();
+        for unit in &self.units {
+            builder.add_unit(unit.first_leaf, self.flags.get(unit.attribute_flags.clone()).unwrap_or_default());
+        }
+
+        let root = (NodePosition::root(tree.layout.leaves), *tree.seed.expose());
+        builder.finish(&[root], hidden_hashes)
+    }
+}
+
+/// Appends the disclosure flags of a unit and of its attributes, and returns whether the unit is disclosed.
+fn push_unit_flags(flags: &mut Vec<bool>, unit: &Unit, keep: &dyn Fn(Option<&Attribute>) -> bool) -> bool {
+    let start = flags.len();
+    let is_selected = keep(None);
+    flags.extend(unit.attributes.iter().map(|attribute| is_selected && keep(Some(attribute))));
+
+    // A unit that loses all its attributes is hidden too.
+    let attribute_flags = flags.get(start..).unwrap_or_default();
+    let is_disclosed = is_selected && (attribute_flags.is_empty() || attribute_flags.contains(&true));
+    flags.insert(start, is_disclosed);
+    is_disclosed
+}
+
 impl<'t> View<'t> {
-    /// Without `allows_seeds`, a view of a seed tree gets explicit salts, even if it hides nothing.
+    /// Builds the view of the units and attributes that `keep` selects, with the proof that they belong to `tree`.
     fn of(
         tree: &'t AttributeTree<'t>,
-        allows_seeds: bool,
+        seed_tree: SeedTreeUse,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<Self, ViewError> {
-        let mut shown = Vec::with_capacity(tree.units.len() + tree.units.values());
-        let mut regions = vec![false; tree.layout.regions.len()];
-        let mut next: Vec<u64> = tree.layout.regions.iter().map(|region| region.start).collect();
-        // The first leaf of each disclosed unit, and where the flags of its attributes are.
-        let mut placed = Vec::new();
-        for (number, (unit, region)) in tree.units.iter().zip(&tree.layout.of_units).enumerate() {
-            let start = shown.len();
-            shown.push(keep(number, &unit, None));
-            let is_kept = shown.last() == Some(&true);
-            shown.extend(unit.attributes.iter().map(|attribute| is_kept && keep(number, &unit, Some(attribute))));
-            let attributes = shown.get(start + 1..).unwrap_or_default();
-            let stays = is_kept && (attributes.is_empty() || attributes.contains(&true));
-            if let Some(shown) = shown.get_mut(start) {
-                *shown = stays;
-            }
-            if let Some(index) = next.get_mut(*region as usize) {
-                placed.extend(stays.then_some((*index, start + 1..shown.len())));
-                *index += (shown.len() - start) as u64;
-            }
-            if let Some(region) = regions.get_mut(*region as usize) {
-                *region |= stays;
-            }
-        }
-        let units = placed.len();
-        if units == 0 {
+        let mut selection = Selection::new(tree, keep);
+        if selection.units.is_empty() {
             return Err(ViewError::Empty);
         }
-        if !shown.contains(&false) && (allows_seeds || !tree.seed.is_tree()) {
+
+        // A full copy carries the seed of all salts instead of a proof, so the reader must know that kind of seed.
+        let allows_seed_tree = seed_tree == SeedTreeUse::Allowed;
+        let hides_nothing = !selection.flags.contains(&false);
+        if hides_nothing && (allows_seed_tree || !tree.seed.is_tree()) {
             return Ok(Self::new(tree, None));
         }
-        let in_tree = tree.layout.in_tree_order().into_iter().map(|(number, _)| number);
-        let regions = in_tree.filter(|number| regions.get(*number as usize) == Some(&true)).collect();
-        let rest = tree.hidden(&shown);
-        let proof = if allows_seeds && tree.seed.is_tree() {
-            placed.sort_unstable_by_key(|(index, _)| *index);
-            let mut part = SeededPartBuilder::new();
-            for (index, flags) in placed {
-                part.add_unit(index, shown.get(flags).unwrap_or_default());
-            }
-            let root = (NodePosition::root(tree.layout.leaves), *tree.seed.expose());
-            RedactionProof::Seeded(part.finish(&[root], rest)?)
+
+        let hidden_hashes = tree.hidden(&selection.flags);
+        let proof = if allows_seed_tree && tree.seed.is_tree() {
+            RedactionProof::Seeded(selection.build_seeded_proof(tree, hidden_hashes)?)
         } else {
-            RedactionProof::Explicit(RedactedPart { rest })
+            RedactionProof::Explicit(RedactedPart { rest: hidden_hashes })
         };
-        Ok(Self::new(tree, Some(Redaction { shown, units, regions, proof })))
+
+        let regions = selection.list_disclosed_regions(tree);
+        let redaction = Redaction { shown: selection.flags, units: selection.units.len(), regions, proof };
+        Ok(Self::new(tree, Some(redaction)))
     }
 
     fn new(tree: &'t AttributeTree<'t>, redaction: Option<Redaction>) -> Self {
@@ -146,34 +206,44 @@ impl<'t> View<'t> {
         out
     }
 
+    /// Encodes the payload: a CBOR map of the marking table, the units and the proof.
     fn write_anew(&self, out: &mut dyn Write) -> io::Result<()> {
-        let regions = &self.tree.layout.regions;
-        let markings: Vec<&Marking> = match &self.redaction {
-            None => regions.iter().map(|region| &region.marking).collect(),
-            Some(redaction) => {
-                let disclosed = redaction.regions.iter().filter_map(|number| regions.get(*number as usize));
-                disclosed.map(|region| &region.marking).collect()
-            }
-        };
-        const PARTS: u64 = 3;
-        out.write_all(&head(|e| e.map(PARTS)?.u64(MARKINGS)?.ok()))?;
-        out.write_all(&encode(&markings))?;
-        out.write_all(&head(|e| e.u64(UNITS)?.array(self.unit_count() as u64)?.ok()))?;
+        const ENTRIES: u64 = 3;
+        out.write_all(&head(|encoder| encoder.map(ENTRIES)?.u64(MARKINGS)?.ok()))?;
+        out.write_all(&encode(&self.list_disclosed_markings()))?;
+
+        out.write_all(&head(|encoder| encoder.u64(UNITS)?.array(self.unit_count() as u64)?.ok()))?;
         match &self.redaction {
-            None => {
-                self.write_document(out)?;
-                let part = FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest };
-                let key = if part.seed.is_tree() { TREE_FULL } else { FULL };
-                out.write_all(&head(|e| e.u64(key)?.encode(&part)?.ok()))
-            }
-            Some(redaction) => {
-                self.write_disclosed(redaction, out)?;
-                out.write_all(&head(|e| match &redaction.proof {
-                    RedactionProof::Explicit(part) => e.u64(REDACTED)?.encode(part)?.ok(),
-                    RedactionProof::Seeded(part) => e.u64(SEEDED)?.encode(part)?.ok(),
-                }))
-            }
+            None => self.write_document(out)?,
+            Some(redaction) => self.write_disclosed(redaction, out)?,
         }
+
+        out.write_all(&self.encode_proof_entry())
+    }
+
+    /// The marking table of the payload.
+    fn list_disclosed_markings(&self) -> Vec<&Marking> {
+        let regions = &self.tree.layout.regions;
+        let Some(redaction) = &self.redaction else {
+            return regions.iter().map(|region| &region.marking).collect();
+        };
+
+        let disclosed = redaction.regions.iter().filter_map(|index| regions.get(*index as usize));
+        disclosed.map(|region| &region.marking).collect()
+    }
+
+    /// Encodes the last entry of the payload's map, whose key says which kind of proof it is.
+    fn encode_proof_entry(&self) -> Vec<u8> {
+        let Some(redaction) = &self.redaction else {
+            let part = FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest };
+            let key = if part.seed.is_tree() { TREE_FULL } else { FULL };
+            return head(|encoder| encoder.u64(key)?.encode(&part)?.ok());
+        };
+
+        head(|encoder| match &redaction.proof {
+            RedactionProof::Explicit(part) => encoder.u64(REDACTED)?.encode(part)?.ok(),
+            RedactionProof::Seeded(part) => encoder.u64(SEEDED)?.encode(part)?.ok(),
+        })
     }
 
     fn write_document(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -189,6 +259,7 @@ impl<'t> View<'t> {
     /// Writes the disclosed units in leaf order. Buffers the smaller regions for sorting, and streams the last and largest.
     fn write_disclosed(&self, redaction: &Redaction, out: &mut dyn Write) -> io::Result<()> {
         let Some((last, smaller)) = redaction.regions.split_last() else { return Ok(()) };
+
         if !smaller.is_empty() {
             let mut units = Vec::new();
             self.each_disclosed(redaction, smaller, 0, &mut |index, encoded| {
@@ -198,49 +269,92 @@ impl<'t> View<'t> {
             units.sort_unstable_by_key(|(index, _)| *index);
             units.into_iter().try_for_each(|(_, encoded)| out.write_all(&encoded))?;
         }
+
         self.each_disclosed(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
     }
 
-    /// Calls `visit` with the first leaf index and encoding of each disclosed unit of `regions`, in document order. `first` is the
+    /// Calls `visit` with the first leaf index and encoding of each disclosed unit of `regions`, in document order. `first_marking` is the
     /// index of the first region's marking in the payload's table.
     fn each_disclosed(
         &self,
         redaction: &Redaction,
         regions: &[u32],
-        first: u32,
+        first_marking: u32,
         visit: &mut dyn FnMut(u64, &[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let layout = &self.tree.layout;
-        let mut next: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
-        let numbers: Vec<Option<u32>> = (0..layout.regions.len() as u32)
-            .map(|region| (first..).zip(regions).find(|(_, wanted)| **wanted == region).map(|(number, _)| number))
-            .collect();
-        let is_explicit = matches!(redaction.proof, RedactionProof::Explicit(_));
-        let mut salts = self.tree.salts.clone();
-        let mut shown = redaction.shown.as_slice();
+        let marking_numbers = number_regions(regions, first_marking, layout.regions.len());
+        let mut explicit_salts = match redaction.proof {
+            RedactionProof::Explicit(_) => Some(self.tree.salts.clone()),
+            RedactionProof::Seeded(_) => None,
+        };
+
+        let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
+        let mut remaining_flags = redaction.shown.as_slice();
         let mut encoded = Vec::new();
-        for (unit, region) in self.tree.units.iter().zip(&layout.of_units) {
-            let attributes = unit.attributes.len();
-            let region = *region as usize;
-            let (flags, rest) = shown.split_at_checked(1 + attributes).unwrap_or_default();
-            shown = rest;
-            let (Some(next), Some(marking)) = (next.get_mut(region), numbers.get(region)) else { continue };
-            let index = *next;
-            *next += 1 + attributes as u64;
-            if let (Some(marking), Some((true, flags))) = (marking, flags.split_first()) {
-                let mut salt = |index: u64| is_explicit.then(|| salts.at(index));
-                let opening =
-                    salt(index).map(|salt| UnitOpening { index, salt: salt.into(), attributes: attributes as u32 });
-                let unit = ViewUnitRef::with_leaves(&unit, *marking, opening, |offset| {
-                    let is_shown = flags.get(offset as usize) == Some(&true);
-                    is_shown.then(|| salt(index + 1 + u64::from(offset)).map(|salt| (offset, salt.into())))
-                });
-                put(&mut encoded, &unit);
-                visit(index, &encoded)?;
-            }
+        for (unit, &region) in self.tree.units.iter().zip(&layout.of_units) {
+            // Disclosed or not, a unit takes one leaf and one flag for itself, and one of each per attribute.
+            let leaf_count = 1 + unit.attributes.len();
+            let (flags, later_flags) = remaining_flags.split_at_checked(leaf_count).unwrap_or_default();
+            remaining_flags = later_flags;
+
+            let Some(next_leaf) = next_leaves.get_mut(region as usize) else { continue };
+            let first_leaf = *next_leaf;
+            *next_leaf += leaf_count as u64;
+
+            // Skip the units of other regions, and the hidden ones.
+            let Some(&Some(marking)) = marking_numbers.get(region as usize) else { continue };
+            let Some((true, attribute_flags)) = flags.split_first() else { continue };
+
+            let view_unit = build_redacted_unit(&unit, marking, first_leaf, attribute_flags, explicit_salts.as_mut());
+            put(&mut encoded, &view_unit);
+            visit(first_leaf, &encoded)?;
         }
+
         Ok(())
     }
+}
+
+/// Numbers `regions` from `first` on. The result has one slot for each of the layout's `region_count` regions.
+fn number_regions(regions: &[u32], first: u32, region_count: usize) -> Vec<Option<u32>> {
+    let mut numbers = vec![None; region_count];
+    for (number, &region) in (first..).zip(regions) {
+        if let Some(slot) = numbers.get_mut(region as usize) {
+            *slot = Some(number);
+        }
+    }
+    numbers
+}
+
+/// Builds the wire form of a unit, with only the attributes whose flag is set.
+///
+/// With `explicit_salts`, each disclosed leaf carries its position and salt, so that the recipient can hash it.
+fn build_redacted_unit<'u>(
+    unit: &'u Unit,
+    marking: u32,
+    first_leaf: u64,
+    attribute_flags: &[bool],
+    mut explicit_salts: Option<&mut Salts>,
+) -> ViewUnitRef<'u> {
+    let opening = explicit_salts.as_mut().map(|salts| UnitOpening {
+        index: first_leaf,
+        salt: salts.at(first_leaf).into(),
+        attributes: unit.attributes.len() as u32,
+    });
+    let mut view_unit = ViewUnitRef::without_attributes(unit, marking, opening);
+
+    for (offset, attribute) in (0u32..).zip(&unit.attributes) {
+        if attribute_flags.get(offset as usize) != Some(&true) {
+            continue;
+        }
+
+        // The attributes' leaves follow the unit's own.
+        let leaf = first_leaf + 1 + u64::from(offset);
+        let opened = explicit_salts.as_mut().map(|salts| (offset, salts.at(leaf).into()));
+        view_unit.push_attribute(attribute, opened);
+    }
+
+    view_unit
 }
 
 impl std::fmt::Debug for View<'_> {
@@ -290,7 +404,7 @@ impl AttributeTree<'_> {
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<View<'_>, ViewError> {
-        View::of(self, true, keep)
+        View::of(self, SeedTreeUse::Allowed, keep)
     }
 
     /// Like [`AttributeTree::view_attributes`], in a form of wire versions 1 and 2: a view of a seed tree gets explicit salts.
@@ -298,6 +412,6 @@ impl AttributeTree<'_> {
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<View<'_>, ViewError> {
-        View::of(self, false, keep)
+        View::of(self, SeedTreeUse::Forbidden, keep)
     }
 }
