@@ -75,8 +75,10 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
     if bytes.len() > bytes_max {
         return Err(CodecError::TooLarge { len: bytes.len(), max: bytes_max });
     }
+
     let stripped = check_and_strip_extensions(bytes)?;
     let value: T = minicbor::decode(bytes).map_err(|e| CodecError::Shape(e.to_string()))?;
+
     // Whatever the type skipped (unknown keys, over-long arrays) is missing from the re-encoding.
     let mut expected = ComparingWriter(&stripped);
     match minicbor::encode(&value, &mut expected) {
@@ -140,6 +142,7 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
     let mut head = [0; 9];
     head.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
     head[0] ^= BYTE_STRING;
+
     let mut number = minicbor::Decoder::new(&head);
     let length = number.u64().ok()?;
     Some((length, number.position())).filter(|(_, size)| *size <= bytes.len())
@@ -159,6 +162,7 @@ pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
 /// `map` is not a canonical CBOR map.
 pub fn map_entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
     check_canonical(map)?;
+
     let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
     let mut decoder = minicbor::Decoder::new(map);
     let mut entries = BTreeMap::new();
@@ -297,6 +301,8 @@ const MAJOR_TEXT: u8 = 3;
 const MAJOR_ARRAY: u8 = 4;
 const MAJOR_MAP: u8 = 5;
 const MAJOR_TAG: u8 = 6;
+const MAJOR_SIMPLE: u8 = 7;
+const INFO_INDEFINITE: u8 = 31;
 const SIMPLE_FALSE_TRUE_NULL: std::ops::RangeInclusive<u8> = 20..=22;
 
 impl<'a> CborValidator<'a> {
@@ -314,6 +320,9 @@ impl<'a> CborValidator<'a> {
         Ok(walker.has_extensions)
     }
 
+    /// Checks that the next CBOR item, with everything nested in it, is canonical and within the limits.
+    ///
+    /// If `keep` is set and the caller asked for a copy, the item is also appended to the output.
     fn item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
         // The depth includes the outermost item and the innermost scalar.
         if depth >= NESTING_DEPTH_MAX {
@@ -323,6 +332,7 @@ impl<'a> CborValidator<'a> {
         if self.items > CBOR_ITEMS_MAX {
             return Err(self.fault(CanonicalViolation::Items));
         }
+
         let start = self.at;
         let (major, argument) = self.head()?;
         match major {
@@ -344,14 +354,21 @@ impl<'a> CborValidator<'a> {
             // Integers and simple values consist of their head.
             _ => self.copy_from(start, keep),
         }
+
         Ok(())
     }
 
+    /// Checks the entries of a CBOR map whose head was just read. Keys must be strictly ascending unsigned
+    /// integers.
+    ///
+    /// If `keep` is set and the caller asked for a copy, the map is appended to the output without its extension
+    /// entries.
     fn map(&mut self, entries: u64, depth: usize, keep: bool) -> Result<(), CodecError> {
-        let mut last_key = None;
-        let mut kept_entries = 0u64;
         // The map's length must exclude stripped entries, so collect the entries before writing it.
-        let outer = self.out.as_mut().map(std::mem::take);
+        let earlier_output = self.out.as_mut().map(std::mem::take);
+        let mut copied_count = 0u64;
+
+        let mut last_key = None;
         for _ in 0..entries {
             let key_start = self.at;
             let (major, key) = self.head()?;
@@ -362,46 +379,65 @@ impl<'a> CborValidator<'a> {
                 return Err(self.fault(CanonicalViolation::KeyOrder));
             }
             last_key = Some(key);
+
+            // Extensions are validated like any other entry, but not copied.
             let keep_entry = keep && key < EXTENSION_KEY_MIN;
             self.has_extensions |= !keep_entry;
             self.copy_from(key_start, keep_entry);
             self.item(depth + 1, keep_entry)?;
-            kept_entries += u64::from(keep_entry);
+            copied_count += u64::from(keep_entry);
         }
-        let body = std::mem::replace(&mut self.out, outer);
-        if let (true, Some(out), Some(body)) = (keep, &mut self.out, body) {
-            minicbor::Encoder::new(&mut *out).map(kept_entries).expect("writing to a Vec cannot fail");
-            out.extend_from_slice(&body);
+
+        let copied_entries = std::mem::replace(&mut self.out, earlier_output);
+        if keep
+            && let Some(out) = &mut self.out
+            && let Some(copied_entries) = copied_entries
+        {
+            minicbor::Encoder::new(&mut *out).map(copied_count).expect("writing to a Vec cannot fail");
+            out.extend_from_slice(&copied_entries);
         }
         Ok(())
     }
 
-    /// Reads one head and returns (major type, argument). Simple values come back with their value as argument.
+    /// Reads the head of a CBOR item (RFC 8949 section 3), and returns its major type and argument. The argument of
+    /// a simple value is that value.
     fn head(&mut self) -> Result<(u8, u64), CodecError> {
         let first = *self.input.get(self.at).ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
         let major = first >> 5;
         let info = first & 0x1f;
-        if major == 7 {
+
+        // Of the simple values and floats, only `false`, `true` and `null` are allowed.
+        if major == MAJOR_SIMPLE {
             if SIMPLE_FALSE_TRUE_NULL.contains(&info) {
                 self.at += 1;
                 return Ok((major, u64::from(info)));
             }
-            let fault = if info == 31 { CanonicalViolation::Indefinite } else { CanonicalViolation::Simple };
+            let fault =
+                if info == INFO_INDEFINITE { CanonicalViolation::Indefinite } else { CanonicalViolation::Simple };
             return Err(self.fault(fault));
         }
+
+        // A small argument is part of the first byte. A larger one follows in 1, 2, 4 or 8 big-endian bytes.
         let width = match info {
             0..=23 => 0,
             24..=27 => 1usize << (info - 24),
-            31 => return Err(self.fault(CanonicalViolation::Indefinite)),
+            INFO_INDEFINITE => return Err(self.fault(CanonicalViolation::Indefinite)),
             _ => return Err(self.fault(CanonicalViolation::Reserved)),
         };
-        let truncated = || CodecError::NotCanonical { offset: self.at + 1, fault: CanonicalViolation::Truncated };
-        let tail = self.input.get(self.at + 1..self.at + 1 + width).ok_or_else(truncated)?;
-        let argument =
-            if width == 0 { u64::from(info) } else { tail.iter().fold(0, |acc, b| acc << 8 | u64::from(*b)) };
+        let start = self.at + 1;
+        let Some(argument_bytes) = self.input.get(start..start + width) else {
+            return Err(CodecError::NotCanonical { offset: start, fault: CanonicalViolation::Truncated });
+        };
+        let argument = match width {
+            0 => u64::from(info),
+            _ => argument_bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)),
+        };
+
+        // Only the shortest form is accepted, so that each value has one encoding.
         if 1 + width != head_bytes(argument) {
             return Err(self.fault(CanonicalViolation::NotShortest));
         }
+
         self.at += 1 + width;
         Ok((major, argument))
     }
@@ -415,7 +451,10 @@ impl<'a> CborValidator<'a> {
     }
 
     fn copy_from(&mut self, start: usize, keep: bool) {
-        if let (true, Some(out), Some(bytes)) = (keep, &mut self.out, self.input.get(start..self.at)) {
+        if keep
+            && let Some(out) = &mut self.out
+            && let Some(bytes) = self.input.get(start..self.at)
+        {
             out.extend_from_slice(bytes);
         }
     }

@@ -39,14 +39,20 @@ impl Problem {
 
     /// The message and the hint, separated by a semicolon.
     pub fn one_line(&self) -> String {
-        self.hint.iter().fold(self.message.clone(), |message, hint| format!("{message}; {hint}"))
+        match &self.hint {
+            Some(hint) => format!("{}; {hint}", self.message),
+            None => self.message.clone(),
+        }
     }
 }
 
 impl Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;
-        self.hint.iter().try_for_each(|hint| write!(f, "\nhint: {hint}"))
+        if let Some(hint) = &self.hint {
+            write!(f, "\nhint: {hint}")?;
+        }
+        Ok(())
     }
 }
 

@@ -126,8 +126,11 @@ impl ObjectUuid {
 
     /// Parses the hyphenated form in either case.
     pub fn parse_hyphenated(text: &str) -> Result<Self, ParseIdError> {
-        let parsed = uuid::Uuid::try_parse(text).ok().filter(|_| text.len() == 36);
-        parsed.map(|uuid| Self(uuid.into_bytes())).ok_or(ParseIdError("ObjectUuid"))
+        // `try_parse` also accepts the plain, braced and URN forms, which have other lengths.
+        match uuid::Uuid::try_parse(text) {
+            Ok(uuid) if text.len() == 36 => Ok(Self(uuid.into_bytes())),
+            _ => Err(ParseIdError("ObjectUuid")),
+        }
     }
 }
 

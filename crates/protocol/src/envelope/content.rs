@@ -33,10 +33,12 @@ impl PlaintextPrefix {
     pub fn new(opening: &Opening, payload_bytes: u64) -> Result<Self, ContentError> {
         let Opening { r, share, inner_mac } = opening;
         ensure(share.len() <= SHARE_BYTES_MAX, ContentError::TooLarge(share.len() as u64))?;
+
         let payload = payload_bytes.min(OBJECT_BYTES_MAX) as usize;
         let len = plaintext_bytes(share.len(), payload);
         let padded_bytes = padme(len as u64).filter(|padded| *padded <= OBJECT_BYTES_MAX);
         let padded_bytes = padded_bytes.ok_or(ContentError::TooLarge(payload_bytes))?;
+
         // Allocated once: growing would leave copies of a secret behind.
         let mut content = Zeroizing::new(Vec::with_capacity(len - LENGTH_BYTES - payload));
         let mut encoder = Encoder::new(&mut *content);
@@ -63,8 +65,10 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
     let (length, content) = segment.split_first_chunk::<LENGTH_BYTES>().ok_or(ContentError::Length)?;
     let end = u64::from_be_bytes(*length).checked_add(LENGTH_BYTES as u64).filter(|end| *end <= padded_bytes);
     let end = end.ok_or(ContentError::Length)?;
+
     // Allow only one padded length for a given content, so that padding is not a covert channel.
     ensure(padme(end) == Some(padded_bytes), ContentError::Padding)?;
+
     let (opening, head_end, payload_bytes) = parse_content(content).ok_or(ContentError::Shape)?;
     let payload = (LENGTH_BYTES + head_end) as u64..end;
     // The total length is minimal only if every CBOR head uses its shortest form.
@@ -73,6 +77,7 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
     {
         return Err(ContentError::Shape);
     }
+
     ensure(opening.share.len() <= SHARE_BYTES_MAX, ContentError::TooLarge(opening.share.len() as u64))?;
     Ok((opening, payload))
 }
@@ -86,6 +91,7 @@ fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
     let share = decoder.bytes().ok()?;
     let r = Blinding::new(decoder.bytes().ok()?.try_into().ok()?);
     let inner_mac = decoder.bytes().ok()?.try_into().ok()?;
+
     // The payload may extend past this segment, so decode only its CBOR head: clear the major type and read an integer.
     const BYTE_STRING: u8 = 0x40;
     let mut head = [0; 9];

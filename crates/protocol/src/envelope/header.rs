@@ -174,16 +174,24 @@ impl HeaderParams {
         }
     }
 
+    /// Builds the header's CBOR map, with the fields that belong to `form`.
     fn to_map(&self, form: HeaderForm<'_>) -> HeaderMap {
-        let stanzas = self.addressing.stanzas();
-        let (implied, sealed) = match form {
-            HeaderForm::Full(header) => (true, Some(header)),
-            HeaderForm::Wire(header) => (false, Some(header)),
-            HeaderForm::Prefix => (true, None),
+        // The wire form omits these ids, because the log that carries the header implies them.
+        let (consortium, log) = match form {
+            HeaderForm::Full(_) | HeaderForm::Prefix => (Some(self.consortium), Some(self.log)),
+            HeaderForm::Wire(_) => (None, None),
         };
+
+        // The prefix is an input of the encryption, so it cannot hold its results.
+        let (commitment, segment_root) = match form {
+            HeaderForm::Full(header) | HeaderForm::Wire(header) => (Some(header.commitment), Some(header.segment_root)),
+            HeaderForm::Prefix => (None, None),
+        };
+
+        let stanzas = self.addressing.stanzas();
         HeaderMap {
-            consortium: implied.then_some(self.consortium),
-            log: implied.then_some(self.log),
+            consortium,
+            log,
             kind: self.addressing.kind() as u8,
             suite: self.suite,
             relay: self.relay as u8,
@@ -199,8 +207,8 @@ impl HeaderParams {
             salt: self.salt,
             padded_bytes: self.padded_bytes,
             segment_bytes: SEGMENT_BYTES,
-            commitment: sealed.map(|header| header.commitment),
-            segment_root: sealed.map(|header| header.segment_root),
+            commitment,
+            segment_root,
         }
     }
 }
@@ -305,6 +313,7 @@ impl EnvelopeHeader {
         if digests.root() == self.segment_root { Ok(digests) } else { Err(LayoutError::Root) }
     }
 
+    /// Validates a decoded header map, and builds the header of an envelope in `log`.
     fn from_map(
         map: &HeaderMap,
         extensions: HeaderExtensions,
@@ -315,7 +324,8 @@ impl EnvelopeHeader {
             return Err(HeaderError::Keys);
         };
         ensure(map.segment_bytes == SEGMENT_BYTES, HeaderError::SegmentBytes(map.segment_bytes))?;
-        let terms = HeaderParams {
+
+        let params = HeaderParams {
             consortium,
             log,
             suite: map.suite,
@@ -324,8 +334,9 @@ impl EnvelopeHeader {
             salt: map.salt,
             padded_bytes: map.padded_bytes,
         };
-        terms.check()?;
-        Ok(Self { terms, commitment, segment_root, extensions })
+        params.check()?;
+
+        Ok(Self { terms: params, commitment, segment_root, extensions })
     }
 }
 
@@ -352,6 +363,7 @@ fn addressing(map: &HeaderMap) -> Result<Addressing, HeaderError> {
         (None, None, None, None) => None,
         _ => return Err(HeaderError::Keys),
     };
+
     match (map.kind, map.audience, map.serial, stanzas) {
         (1, Some(audience), None, None) => Ok(Addressing::Audience { audience }),
         (2, Some(audience), Some(serial), Some(stanzas)) => Ok(Addressing::Grant { audience, serial, stanzas }),

@@ -1,4 +1,5 @@
 use super::*;
+use crate::codec::{CanonicalViolation, CodecError};
 use crate::ids::{Commitment, UnixSeconds};
 use crate::leaves::leaf::{LeafFlags, LeafKind};
 
@@ -86,7 +87,13 @@ fn every_flipped_byte_is_refused_or_unbinds() {
             assert!(bound.is_err(), "byte {at}");
         }
         for end in 0..wire.len() {
-            assert!(EnvelopeHeader::from_wire(&wire[..end], &CONSORTIUM, &LOG).is_err(), "cut at {end}");
+            assert!(
+                matches!(
+                    EnvelopeHeader::from_wire(&wire[..end], &CONSORTIUM, &LOG),
+                    Err(HeaderError::Codec(CodecError::NotCanonical { fault: CanonicalViolation::Truncated, .. }))
+                ),
+                "cut at {end}"
+            );
         }
     }
 }
@@ -158,5 +165,8 @@ fn digests_of_unreadable_headers_still_need_a_canonical_map() {
     assert_eq!(header_digest_of_wire(&[0xa1, 0, 0], &CONSORTIUM, &LOG), Err(HeaderError::ImpliedKey));
     assert!(matches!(header_digest_of_wire(&[0xa1, 2], &CONSORTIUM, &LOG), Err(HeaderError::Codec(_))));
     assert!(header_digest_of_wire(&[0xa1, 0x18, 99, 0], &CONSORTIUM, &LOG).is_ok());
-    assert!(header_digest_of_wire(&[0; 600], &CONSORTIUM, &LOG).is_err());
+    assert!(matches!(
+        header_digest_of_wire(&[0; 600], &CONSORTIUM, &LOG),
+        Err(HeaderError::Codec(CodecError::TooLarge { .. }))
+    ));
 }

@@ -100,17 +100,21 @@ pub struct BodyDigester {
 impl BodyDigester {
     /// Hashes the next chunk.
     pub fn update(&mut self, mut bytes: &[u8]) {
-        while let Some(piece) = self.layout.piece(self.digests.len() as u32).filter(|_| !bytes.is_empty()) {
+        while !bytes.is_empty()
+            && let Some(piece) = self.layout.piece(self.digests.len() as u32)
+        {
             let missing = usize::try_from(piece.end - self.passed).unwrap_or(usize::MAX);
-            let (now, later) = bytes.split_at(missing.min(bytes.len()));
-            self.piece.update(now);
-            self.passed += now.len() as u64;
+            let (chunk, rest) = bytes.split_at(missing.min(bytes.len()));
+            self.piece.update(chunk);
+            self.passed += chunk.len() as u64;
+
             if self.passed == piece.end {
                 let next = piece_hash(self.digests.len() as u32 + 1);
                 self.digests.push(std::mem::replace(&mut self.piece, next).finish());
             }
-            bytes = later;
+            bytes = rest;
         }
+
         // Count surplus bytes, so that `finish` reports the wrong length.
         self.passed += bytes.len() as u64;
     }

@@ -80,11 +80,14 @@ pub(super) fn full_from_wire(wire: &[u8], consortium: &ConsortiumId, log: &LogId
         return Err(codec::CodecError::TooLarge { len: wire.len(), max: HEADER_BYTES_MAX }.into());
     }
     codec::check_canonical(wire)?;
+
     let (count, entries) = split_map(wire)?;
     // Keys are sorted, so a forbidden key 0 (consortium) or 1 (log) would be the first byte.
     if matches!(entries.first(), Some(0 | 1)) {
         return Err(HeaderError::ImpliedKey);
     }
+
+    // Each key is followed by 0x58 0x20, the CBOR head of a 32-byte string.
     let implied = [&[0x00, 0x58, 0x20], consortium.as_bytes().as_slice(), &[0x01, 0x58, 0x20], log.as_bytes()].concat();
     Ok(join_map(count + 2, &[&implied, entries]))
 }

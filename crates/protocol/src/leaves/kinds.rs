@@ -180,7 +180,10 @@ impl RecordKind {
     pub fn of_share(share: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(share);
         decoder.map().ok().flatten()?;
-        (decoder.u8().ok()? == 0).then_some(())?;
+        let first_key = decoder.u8().ok()?;
+        if first_key != 0 {
+            return None;
+        }
         Self::from_code(decoder.u8().ok()?)
     }
 }

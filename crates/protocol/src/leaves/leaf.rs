@@ -183,7 +183,9 @@ impl LeafFlags {
     /// The two bytes on the wire.
     pub fn bits(self) -> u16 {
         let reason = self.withdraw.map_or(0, |reason| (reason as u16) << WITHDRAW_SHIFT);
-        reason | if self.header_follows { FLAG_HEADER } else { 0 } | if self.urgent { FLAG_URGENT } else { 0 }
+        let header = if self.header_follows { FLAG_HEADER } else { 0 };
+        let urgent = if self.urgent { FLAG_URGENT } else { 0 };
+        reason | header | urgent
     }
 
     /// The known flags among these bits.
@@ -225,28 +227,34 @@ impl Leaf {
 
     /// Parses the canonical encoding of a leaf.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, LeafError> {
-        let bytes: &[u8; LEAF_BYTES] = bytes.try_into().map_err(|_| LeafError::Length(bytes.len()))?;
-        let (magic, rest) = bytes.split_first_chunk::<4>().ok_or(LeafError::Length(bytes.len()))?;
-        let (&[kind, reserved], rest) = rest.split_first_chunk().ok_or(LeafError::Length(bytes.len()))?;
-        let (flags, rest) = rest.split_first_chunk::<2>().ok_or(LeafError::Length(bytes.len()))?;
-        let (time, rest) = rest.split_first_chunk::<8>().ok_or(LeafError::Length(bytes.len()))?;
-        let (commitment, binding) = rest.split_first_chunk::<32>().ok_or(LeafError::Length(bytes.len()))?;
+        let wrong_length = LeafError::Length(bytes.len());
+        ensure(bytes.len() == LEAF_BYTES, wrong_length)?;
+
+        let (magic, rest) = bytes.split_first_chunk::<4>().ok_or(wrong_length)?;
+        let (&[code, reserved], rest) = rest.split_first_chunk().ok_or(wrong_length)?;
+        let (flag_bytes, rest) = rest.split_first_chunk::<2>().ok_or(wrong_length)?;
+        let (time, rest) = rest.split_first_chunk::<8>().ok_or(wrong_length)?;
+        let (commitment, binding) = rest.split_first_chunk::<32>().ok_or(wrong_length)?;
+
         ensure(*magic == LEAF_MAGIC, LeafError::Magic)?;
         ensure(reserved == 0, LeafError::Reserved(reserved))?;
-        let bits = u16::from_be_bytes(*flags);
+
+        let bits = u16::from_be_bytes(*flag_bytes);
         let flags = LeafFlags::from_bits(bits);
-        let kind = match LeafKind::from_code(kind) {
-            None if kind == 0 => return Err(LeafError::Kind(kind)),
+        let kind = match LeafKind::from_code(code) {
+            None if code == 0 => return Err(LeafError::Kind(code)),
             Some(known) if !flags_fit(known, bits) => return Err(LeafError::Flags { kind: known, bits }),
             Some(known) if flags.bits() == bits => known,
-            _ => LeafKind::Unknown { code: kind, flags: bits },
+            // A kind or flag of a later version is preserved, so that the leaf can still be verified and passed on.
+            _ => LeafKind::Unknown { code, flags: bits },
         };
+
         Ok(Self {
             kind,
             flags,
             time: UnixSeconds(u64::from_be_bytes(*time)),
             commitment: Commitment(*commitment),
-            binding: binding.try_into().map_err(|_| LeafError::Length(bytes.len()))?,
+            binding: binding.try_into().map_err(|_| wrong_length)?,
         })
     }
 

@@ -91,10 +91,14 @@ impl Backup {
 
     fn padded(&self, encoded: &[u8], share_bytes: usize) -> Result<Vec<u8>, BackupError> {
         let needed = LENGTH_BYTES + encoded.len();
-        let payload_bytes = payload_bytes_for(needed, share_bytes).filter(|_| self.leaves.len() <= BACKUP_LEAVES_MAX);
-        let (Some(payload_bytes), Ok(length)) = (payload_bytes, u32::try_from(encoded.len())) else {
-            return Err(BackupError::TooLarge { leaves: self.leaves.len(), bytes: needed });
-        };
+        let too_large = || BackupError::TooLarge { leaves: self.leaves.len(), bytes: needed };
+        if self.leaves.len() > BACKUP_LEAVES_MAX {
+            return Err(too_large());
+        }
+
+        let payload_bytes = payload_bytes_for(needed, share_bytes).ok_or_else(too_large)?;
+        let length = u32::try_from(encoded.len()).map_err(|_| too_large())?;
+
         let mut out = Vec::with_capacity(payload_bytes);
         out.extend_from_slice(&length.to_be_bytes());
         out.extend_from_slice(encoded);
@@ -110,6 +114,7 @@ impl Backup {
         if zeros.iter().any(|byte| *byte != 0) {
             return Err(BackupError::Padding);
         }
+
         let backup: Self = codec::decode(encoded, BACKUP_BYTES_MAX)?;
         let ascending = backup.leaves.is_sorted_by(|a, b| a.index < b.index);
         let within = backup.leaves.iter().all(|leaf| backup.from <= leaf.index && leaf.index.0 < backup.to.0);
@@ -119,11 +124,11 @@ impl Backup {
 
 /// The smallest payload length of at least `needed` bytes that makes the plaintext length a power of two.
 fn payload_bytes_for(needed: usize, share_bytes: usize) -> Option<usize> {
-    let beside = plaintext_bytes(share_bytes, 0);
+    let overhead = plaintext_bytes(share_bytes, 0);
     let mut plaintext = PLAINTEXT_BYTES_MIN;
     while plaintext <= BACKUP_BYTES_MAX {
         // The size of the CBOR head depends on the payload length, so try the nearby lengths for an exact fit.
-        let longest = plaintext.saturating_sub(beside);
+        let longest = plaintext.saturating_sub(overhead);
         let fitting = (longest.saturating_sub(8)..=longest).find(|len| plaintext_bytes(share_bytes, *len) == plaintext);
         if let Some(len) = fitting.filter(|len| *len >= needed) {
             return Some(len);

@@ -265,17 +265,19 @@ impl BundleManifest {
     /// # Errors
     /// A [`BundleError`]; among others for a path that could lead out of the bundle.
     pub fn decode(bytes: &[u8]) -> Result<Self, BundleError> {
-        let sealed: DigestedManifest = codec::decode(bytes, BUNDLE_MANIFEST_BYTES_MAX)?;
-        ensure(sealed.digest == file_digest(&sealed.manifest), BundleError::Seal)?;
-        let manifest: Self = codec::decode(&sealed.manifest, BUNDLE_MANIFEST_BYTES_MAX)?;
+        let digested: DigestedManifest = codec::decode(bytes, BUNDLE_MANIFEST_BYTES_MAX)?;
+        ensure(digested.digest == file_digest(&digested.manifest), BundleError::Seal)?;
+
+        let manifest: Self = codec::decode(&digested.manifest, BUNDLE_MANIFEST_BYTES_MAX)?;
         ensure(manifest.layout == LAYOUT_VERSION, BundleError::Layout(manifest.layout))?;
         ensure(manifest.files.len() <= BUNDLE_FILES_MAX, BundleError::Count(manifest.files.len()))?;
         if let Some(file) = manifest.files.iter().find(|file| !is_plain_path(&file.path)) {
             return Err(BundleError::Path(file.path.clone()));
         }
-        let files = manifest.files.is_sorted_by(|a, b| a.path < b.path);
-        let logs = manifest.logs.is_sorted_by(|a, b| a.log < b.log);
-        if files && logs { Ok(manifest) } else { Err(BundleError::Order) }
+
+        let files_are_sorted = manifest.files.is_sorted_by(|a, b| a.path < b.path);
+        let logs_are_sorted = manifest.logs.is_sorted_by(|a, b| a.log < b.log);
+        if files_are_sorted && logs_are_sorted { Ok(manifest) } else { Err(BundleError::Order) }
     }
 
     /// Looks a file up.

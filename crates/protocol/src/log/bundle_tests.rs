@@ -103,6 +103,9 @@ fn a_manifest_altered_anywhere_is_refused() {
     for at in 0..bytes.len() {
         let mut altered = bytes.clone();
         altered[at] ^= 1;
-        assert!(BundleManifest::decode(&altered).is_err(), "byte {at}");
+        assert!(
+            matches!(BundleManifest::decode(&altered), Err(BundleError::Seal | BundleError::Codec(_))),
+            "byte {at}"
+        );
     }
 }

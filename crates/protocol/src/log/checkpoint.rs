@@ -149,11 +149,13 @@ impl Checkpoint {
         else {
             return Err(NoteError::Checkpoint);
         };
+
         let origin = Origin::parse(origin)?;
         let number: u64 = size.parse().map_err(|_| NoteError::Checkpoint)?;
         if number.to_string() != size || number > TREE_SIZE_MAX {
             return Err(NoteError::Checkpoint);
         }
+
         let root = decode_base64(root).ok_or(NoteError::Checkpoint)?;
         let root = NodeHash::try_from(root.as_slice()).map_err(|_| NoteError::Checkpoint)?;
         Ok(Self { origin, size: TreeSize(number), root })
@@ -164,6 +166,7 @@ impl Checkpoint {
         let origin = self.origin.as_str().as_bytes();
         // An origin has at most 128 bytes.
         let origin_len = u8::try_from(origin.len()).unwrap_or(u8::MAX);
+
         let mut out = Vec::with_capacity(COSIGNED_LABEL.len() + 2 * (1 + origin.len()) + 3 * 8 + NodeHash::LEN);
         out.extend_from_slice(COSIGNED_LABEL);
         out.push(origin_len);
@@ -232,10 +235,12 @@ impl SignedCheckpoint {
         if checkpoint.origin != *expected_origin {
             return Err(NoteError::OtherLog(checkpoint.origin));
         }
+
         let (p384, ml_dsa) = hints(expected_origin.as_str(), keys);
         let (time, p384) = the_line(&note, expected_origin, p384)?;
         let (other_time, ml_dsa) = the_line(&note, expected_origin, ml_dsa)?;
         ensure(time == other_time, NoteError::Timestamps)?;
+
         let signatures = LogSignatures {
             p384: P384Signature::try_from(p384).map_err(|_| NoteError::SignatureLength)?,
             ml_dsa_65: MlDsa65Signature::try_from(ml_dsa).map_err(|_| NoteError::SignatureLength)?,
@@ -274,10 +279,10 @@ impl SignedCheckpoint {
     pub fn claims(note: &str) -> Result<(Checkpoint, UnixSeconds), NoteError> {
         let note = Note::parse(note)?;
         let checkpoint = Checkpoint::from_text(note.text)?;
-        let own = |line: &&SignatureLine<'_>| {
+        let is_own_ml_dsa_line = |line: &&SignatureLine<'_>| {
             line.name == checkpoint.origin.as_str() && line.payload.len() == 8 + MlDsa65Signature::LEN
         };
-        let line = note.lines.iter().find(own).ok_or(NoteError::MissingLine)?;
+        let line = note.lines.iter().find(is_own_ml_dsa_line).ok_or(NoteError::MissingLine)?;
         let (time, _) = split_payload(&line.payload)?;
         Ok((checkpoint, time))
     }
@@ -292,8 +297,8 @@ fn hints(name: &str, keys: &LogKeys) -> (KeyHint, KeyHint) {
 
 /// Returns the time stamp and signature from the key's signature line, which must occur exactly once.
 fn the_line<'n>(note: &'n Note<'_>, origin: &Origin, hint: KeyHint) -> Result<(UnixSeconds, &'n [u8]), NoteError> {
-    let mut of_key = note.lines.iter().filter(|line| line.name == origin.as_str() && line.hint == hint);
-    match (of_key.next(), of_key.next()) {
+    let mut key_lines = note.lines.iter().filter(|line| line.name == origin.as_str() && line.hint == hint);
+    match (key_lines.next(), key_lines.next()) {
         (Some(line), None) => split_payload(&line.payload),
         (None, _) => Err(NoteError::MissingLine),
         (Some(_), Some(_)) => Err(NoteError::DoubledLine),

@@ -141,6 +141,6 @@ fn origins_have_one_text() {
         "hub/prov/4294967296",
         &long,
     ] {
-        assert!(Origin::parse(bad).is_err(), "{bad}");
+        assert!(matches!(Origin::parse(bad), Err(OriginError(_))), "{bad}");
     }
 }

@@ -44,6 +44,7 @@ impl Entry {
             (None, true) => return Err(EntryError::HeaderMissing),
             (Some(_), false) => return Err(EntryError::HeaderSurplus),
         };
+
         let share = match (&self.opening, self.leaf.kind.opening_is_public()) {
             (Some(opening), true) => {
                 opening.check(consortium, log, &self.leaf)?;
@@ -53,6 +54,7 @@ impl Entry {
             (None, true) => return Err(EntryError::OpeningMissing),
             (Some(_), false) => return Err(EntryError::OpeningSurplus),
         };
+
         Ok(CheckedEntry(Arc::new(CheckedEntryInner { leaf_hash: self.leaf.hash(), entry: self, header, share })))
     }
 }
@@ -111,7 +113,10 @@ impl CheckedEntry {
 
     /// Returns the underlying entry.
     pub fn into_entry(self) -> Entry {
-        Arc::try_unwrap(self.0).map_or_else(|shared| shared.entry.clone(), |checked| checked.entry)
+        match Arc::try_unwrap(self.0) {
+            Ok(owned) => owned.entry,
+            Err(shared) => shared.entry.clone(),
+        }
     }
 }
 

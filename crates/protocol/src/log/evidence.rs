@@ -98,8 +98,11 @@ impl EvidenceShare {
         if self.transcript.len() > PROOF_HASHES_MAX {
             return Err(MerkleError::ProofLength.into());
         }
+
         let older = SignedCheckpoint::open(&self.older, origin, keys, verifier)?;
         let newer = SignedCheckpoint::open(&self.newer, origin, keys, verifier)?;
+
+        // The contradiction is shown by a fork point or by a consistency proof, never by both.
         let common = match &self.fork {
             Some(fork) if self.transcript.is_empty() => Some(fork.verify(&older.checkpoint, &newer.checkpoint)?),
             Some(_) => return Err(MerkleError::ProofLength.into()),
@@ -108,6 +111,7 @@ impl EvidenceShare {
                 None
             }
         };
+
         Ok(ProvenFork { older, newer, common })
     }
 
@@ -125,6 +129,7 @@ impl EvidenceShare {
             }
             prefix != old.root
         };
+
         if contradiction { Ok(()) } else { Err(EvidenceError::Consistent) }
     }
 }
@@ -135,10 +140,12 @@ impl ForkPoint {
         if old.size > new.size {
             return Err(MerkleError::SizeOrder { from: old.size.0, to: new.size.0 }.into());
         }
+
         let common = self.older.frontier_before(self.index, old)?;
         if self.newer.frontier_before(self.index, new)? != common {
             return Err(EvidenceError::PartEarlier);
         }
+
         if self.older.leaf == self.newer.leaf { Err(EvidenceError::Consistent) } else { Ok(common) }
     }
 }

@@ -91,7 +91,10 @@ fn every_wrong_transcript_is_refused_by_name() {
     equal.transcript.push(NodeHash([0; 32]));
     assert_eq!(verify(&equal), Err(MerkleError::ProofLength.into()));
     let share = by_transcript(&old, &new);
-    assert!(share.verify(&origin(), &keys(2), &DigestVerifier).is_err());
+    assert!(matches!(
+        share.verify(&origin(), &keys(2), &DigestVerifier),
+        Err(EvidenceError::Note(NoteError::MissingLine))
+    ));
 }
 
 #[test]

@@ -67,16 +67,26 @@ impl HeadsTable {
     /// Selects and stores up to `max` heads that have advanced, for the next HEADS leaf, and returns them sorted by log id. If
     /// there are more, the next call continues round-robin, so that no log stays unconfirmed in a busy network.
     pub fn name_moved(&mut self, heads: impl IntoIterator<Item = LogHead>, max: usize) -> Vec<LogHead> {
-        let moved = heads.into_iter().filter(|head| self.get(&head.log).is_none_or(|named| named.size < head.size));
-        let moved: BTreeMap<LogId, LogHead> = moved.map(|head| (head.log, head)).collect();
-        let waited = |log: &LogId| self.named_until.is_none_or(|until| *log > until);
-        let (first, then): (Vec<LogHead>, Vec<LogHead>) = moved.values().copied().partition(|head| waited(&head.log));
-        let mut chosen: Vec<LogHead> = first.into_iter().chain(then).take(max).collect();
-        self.named_until = chosen.last().filter(|_| chosen.len() < moved.len()).map(|head| head.log);
+        let mut advanced = BTreeMap::new();
+        for head in heads {
+            if self.get(&head.log).is_none_or(|known| known.size < head.size) {
+                advanced.insert(head.log, head);
+            }
+        }
+
+        // The logs after the cursor did not fit last time, so they go first.
+        let is_after_cursor = |head: &LogHead| self.named_until.is_none_or(|cursor| head.log > cursor);
+        let (after_cursor, others): (Vec<LogHead>, Vec<LogHead>) =
+            advanced.values().copied().partition(is_after_cursor);
+        let mut chosen: Vec<LogHead> = after_cursor.into_iter().chain(others).take(max).collect();
+
+        let is_truncated = chosen.len() < advanced.len();
+        self.named_until = if is_truncated { chosen.last().map(|head| head.log) } else { None };
+
         chosen.sort_unstable_by_key(|head| head.log);
-        chosen.iter().for_each(|head| {
+        for head in &chosen {
             self.advance(*head);
-        });
+        }
         chosen
     }
 
@@ -108,24 +118,29 @@ impl HeadsTable {
     fn rows_between(&self, after: Option<LogId>, through: LogId) -> impl Iterator<Item = &HeadsTableRow> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Included(through));
         // `BTreeMap::range` panics on a reversed range.
-        let rows = after.is_none_or(|after| after < through).then(|| self.heads.range(range));
-        rows.into_iter().flatten().map(|(_, row)| row)
+        let rows = match after {
+            Some(after) if after >= through => Default::default(),
+            _ => self.heads.range(range),
+        };
+        rows.map(|(_, row)| row)
     }
 }
 
 impl FromIterator<LogHead> for HeadsTable {
     fn from_iter<I: IntoIterator<Item = LogHead>>(heads: I) -> Self {
         let mut table = Self::new();
-        heads.into_iter().for_each(|head| {
+        for head in heads {
             table.advance(head);
-        });
+        }
         table
     }
 }
 
 fn digest<'a>(rows: impl Iterator<Item = &'a HeadsTableRow>) -> NodeHash {
     let mut frontier = Frontier::new();
-    rows.for_each(|row| frontier.append(*row.leaf.get_or_init(|| head_leaf(&row.head))));
+    for row in rows {
+        frontier.append(*row.leaf.get_or_init(|| head_leaf(&row.head)));
+    }
     frontier.root()
 }
 

@@ -55,10 +55,12 @@ impl<'a> Note<'a> {
     pub fn parse(note: &'a str) -> Result<Self, NoteSyntaxError> {
         ensure(note.len() <= NOTE_BYTES_MAX, NoteSyntaxError::TooLarge(note.len()))?;
         ensure(!note.bytes().any(|b| b < b' ' && b != b'\n'), NoteSyntaxError::ControlCharacter)?;
+
         // Find the last blank line. Signature lines are long and few, so this is cheaper than a substring search.
         let is_blank = |at: &usize| note.get(..*at).is_some_and(|before| before.ends_with('\n'));
         let split = note.rmatch_indices('\n').map(|(at, _)| at).find(is_blank).ok_or(NoteSyntaxError::NoSignatures)?;
         let (text, rest) = note.split_at_checked(split).ok_or(NoteSyntaxError::NoSignatures)?;
+
         let lines = rest.strip_prefix('\n').ok_or(NoteSyntaxError::NoSignatures)?;
         let lines = lines.strip_suffix('\n').ok_or(NoteSyntaxError::SignatureLine)?;
         let lines: Vec<_> = lines.split('\n').map(parse_line).collect::<Result<_, _>>()?;
@@ -73,6 +75,7 @@ fn parse_line(line: &str) -> Result<SignatureLine<'_>, NoteSyntaxError> {
     if name.is_empty() || name.contains('+') || name.chars().any(char::is_whitespace) {
         return Err(NoteSyntaxError::SignatureLine);
     }
+
     let blob = decode_base64(blob).ok_or(NoteSyntaxError::Base64)?;
     let (hint, payload) = blob.split_first_chunk::<4>().ok_or(NoteSyntaxError::SignatureLine)?;
     Ok(SignatureLine { name, hint: KeyHint(*hint), payload: payload.to_vec() })

@@ -49,14 +49,17 @@ impl Package {
 
     /// How many of these entries fit one frame, at least one.
     pub fn fitting(entries: &[Entry]) -> usize {
-        let mut room = FRAME_BYTES_MAX - OVERHEAD_BYTES;
-        let fits = |entry: &&Entry| {
-            let needed = codec::encode(*entry).len();
-            let fits = needed <= room;
-            room = room.saturating_sub(needed);
-            fits
-        };
-        entries.iter().take_while(fits).count().max(1)
+        let mut remaining_bytes = FRAME_BYTES_MAX - OVERHEAD_BYTES;
+        let mut count = 0;
+        for entry in entries {
+            let entry_bytes = codec::encode(entry).len();
+            if entry_bytes > remaining_bytes {
+                break;
+            }
+            remaining_bytes -= entry_bytes;
+            count += 1;
+        }
+        count.max(1)
     }
 
     /// Packs as many entries as fit, with a consistency proof to the checkpoint of size `size`.
@@ -111,18 +114,22 @@ impl Package {
         }
         let end = self.start.0.saturating_add(self.entries.len() as u64);
         ensure(end <= checkpoint.size.0, PackageError::BeyondCheckpoint { end, size: checkpoint.size.0 })?;
+
         // Verify the leaves first, so that headers and openings are only parsed for authentic leaves.
-        let mut after = frontier.clone();
+        let mut extended = frontier.clone();
         for entry in &self.entries {
-            after.append(entry.leaf.hash());
+            extended.append(entry.leaf.hash());
         }
-        verify_subtree_consistency(0..end, &after.root(), checkpoint.size, &checkpoint.root, &self.proof)?;
-        let check = |(at, entry): (u64, Entry)| {
-            let index = LeafIndex(self.start.0 + at);
-            entry.check(consortium, log).map_err(|source| PackageError::Entry { index, source })
-        };
-        let entries = (0..).zip(self.entries).map(check).collect::<Result<_, _>>()?;
-        Ok(VerifiedPackage { entries, frontier: after })
+        verify_subtree_consistency(0..end, &extended.root(), checkpoint.size, &checkpoint.root, &self.proof)?;
+
+        let mut entries = Vec::new();
+        for (offset, entry) in (0..).zip(self.entries) {
+            let index = LeafIndex(self.start.0 + offset);
+            let checked = entry.check(consortium, log).map_err(|source| PackageError::Entry { index, source })?;
+            entries.push(checked);
+        }
+
+        Ok(VerifiedPackage { entries, frontier: extended })
     }
 }
 

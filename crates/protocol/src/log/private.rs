@@ -175,9 +175,9 @@ mod tests {
 
     #[test]
     fn a_share_of_another_kind_or_reason_does_not_decode() {
-        assert!(WithdrawShare::decode(&release().to_bytes()).is_err());
+        assert!(matches!(WithdrawShare::decode(&release().to_bytes()), Err(CodecError::Shape(_))));
         let mut bytes = withdraw().to_bytes();
         *bytes.last_mut().unwrap() = 9;
-        assert!(WithdrawShare::decode(&bytes).is_err());
+        assert!(matches!(WithdrawShare::decode(&bytes), Err(CodecError::Shape(_))));
     }
 }

@@ -43,14 +43,13 @@ impl ProofFile {
         let (head, note) = text.split_once("\n\n").ok_or(ProofFileError::Line(FIRST_LINE))?;
         let mut lines = head.split('\n');
         ensure(lines.next() == Some(FIRST_LINE), ProofFileError::Line(FIRST_LINE))?;
-        let leaf = lines.next().and_then(|line| decode_base64(line.strip_prefix("extra ")?));
-        let leaf = Leaf::from_bytes(&leaf.ok_or(ProofFileError::Line("extra"))?)?;
-        let number = lines.next().and_then(|line| line.strip_prefix("index ")).ok_or(ProofFileError::Line("index"))?;
-        let index = number.parse().ok().filter(|index: &u64| index.to_string() == number && *index < TREE_SIZE_MAX);
-        let index = LeafIndex(index.ok_or(ProofFileError::Line("index"))?);
-        let hash = |line: &str| NodeHash::try_from(decode_base64(line)?.as_slice()).ok();
-        let path: Option<Vec<NodeHash>> = lines.map(hash).collect();
-        Ok(Self { leaf, index, path: path.ok_or(ProofFileError::Line("hash"))?, note: note.to_owned() })
+
+        let leaf_bytes = lines.next().and_then(|line| decode_base64(line.strip_prefix("extra ")?));
+        let leaf = Leaf::from_bytes(&leaf_bytes.ok_or(ProofFileError::Line("extra"))?)?;
+        let index = lines.next().and_then(parse_index_line).ok_or(ProofFileError::Line("index"))?;
+        let path = lines.map(parse_hash_line).collect::<Option<_>>().ok_or(ProofFileError::Line("hash"))?;
+
+        Ok(Self { leaf, index, path, note: note.to_owned() })
     }
 
     /// Verifies the inclusion proof and returns the note's checkpoint. The caller must verify the note's signatures.
@@ -62,6 +61,20 @@ impl ProofFile {
         verify_inclusion(&self.leaf.hash(), self.index, checkpoint.size, &self.path, &checkpoint.root)?;
         Ok(checkpoint)
     }
+}
+
+/// Parses `index <number>`, where the number has no sign and no leading zeros.
+fn parse_index_line(line: &str) -> Option<LeafIndex> {
+    let digits = line.strip_prefix("index ")?;
+    let index: u64 = digits.parse().ok()?;
+    if index.to_string() != digits || index >= TREE_SIZE_MAX {
+        return None;
+    }
+    Some(LeafIndex(index))
+}
+
+fn parse_hash_line(line: &str) -> Option<NodeHash> {
+    NodeHash::try_from(decode_base64(line)?.as_slice()).ok()
 }
 
 /// Why a proof file is refused.

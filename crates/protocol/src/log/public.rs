@@ -291,6 +291,7 @@ impl PublicShare {
             LeafKind::Erase => Self::Erase(of(leaf, share)?),
             other => return Err(ShareError::NotPublic(other)),
         };
+
         decoded.check(leaf, log)?;
         Ok(decoded)
     }
@@ -338,6 +339,7 @@ impl PublicShare {
         if self.binding().is_some_and(|binding| binding != leaf.binding) {
             return Err(ShareError::Binding(leaf.kind));
         }
+
         match self {
             Self::Genesis(share) if share.copy > 1 || share.manifest.len() > LOG_MANIFEST_BYTES_MAX => {
                 Err(ShareError::Genesis)

@@ -194,23 +194,34 @@ impl Slot {
     /// [`SlotError::Count`] over the limit.
     pub fn build(start: UnixSeconds, seed: &Blinding, statements: Vec<SlotStatement>) -> Result<Self, SlotError> {
         ensure(statements.len() <= SLOT_STATEMENTS_MAX, SlotError::Count(statements.len()))?;
-        let padded = statements.len().next_power_of_two();
+
+        // Pad to a power of two with empty statements, to hide how many there are.
+        let padded_count = statements.len().next_power_of_two();
         let mut statements = statements.into_iter();
-        let mut leaves: Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> = (0..padded as u64)
-            .map(|number| {
-                let salt = derive_salt(seed, number);
-                match statements.next() {
-                    Some(statement) => (statement_hash(&salt, &codec::encode(&statement)), salt, Some(statement)),
-                    None => (statement_hash(&salt, &[]), salt, None),
-                }
-            })
-            .collect();
+        let mut leaves = Vec::with_capacity(padded_count);
+        for number in 0..padded_count as u64 {
+            let salt = derive_salt(seed, number);
+            let statement = statements.next();
+            let hash = match &statement {
+                Some(statement) => statement_hash(&salt, &codec::encode(statement)),
+                None => statement_hash(&salt, &[]),
+            };
+            leaves.push((hash, salt, statement));
+        }
+
+        // Sorting by salted hash hides the order in which the statements were made.
         leaves.sort_unstable_by_key(|(hash, _, _)| *hash);
-        let tree = leaves.iter().map(|(hash, _, _)| *hash).collect();
-        let placed = (0..).zip(leaves).filter_map(|(index, (_, salt, statement))| {
-            Some(SaltedStatement { index: LeafIndex(index), salt, statement: statement? })
-        });
-        Ok(Self { start, tree, placed: placed.collect() })
+
+        let mut tree = MemoryTree::new();
+        let mut salted = Vec::new();
+        for (index, (hash, salt, statement)) in (0..).zip(leaves) {
+            tree.append(hash);
+            if let Some(statement) = statement {
+                salted.push(SaltedStatement { index: LeafIndex(index), salt, statement });
+            }
+        }
+
+        Ok(Self { start, tree, placed: salted })
     }
 
     /// Builds the log record for this time slot.
@@ -223,13 +234,15 @@ impl Slot {
     /// # Errors
     /// [`SlotError::Prove`], which cannot occur for a slot from [`Slot::build`].
     pub fn statements_about(&self, log: &LogId) -> Result<Option<Vec<ProvenStatement>>, SlotError> {
-        let prove = |placed: &SaltedStatement| {
-            let path = prove_inclusion(&self.tree, placed.index, self.tree.size())?;
-            Ok(ProvenStatement { index: placed.index, salt: placed.salt, statement: placed.statement.clone(), path })
-        };
-        let about = self.placed.iter().filter(|placed| placed.statement.target().log == *log);
-        let proven: Vec<ProvenStatement> = about.map(prove).collect::<Result<_, ProveError>>()?;
-        Ok((!proven.is_empty()).then_some(proven))
+        let mut proven = Vec::new();
+        for SaltedStatement { index, salt, statement } in &self.placed {
+            if statement.target().log == *log {
+                let path = prove_inclusion(&self.tree, *index, self.tree.size())?;
+                proven.push(ProvenStatement { index: *index, salt: *salt, statement: statement.clone(), path });
+            }
+        }
+
+        if proven.is_empty() { Ok(None) } else { Ok(Some(proven)) }
     }
 }
 

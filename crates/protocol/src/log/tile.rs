@@ -65,13 +65,19 @@ pub fn parse_number_path(path: &str) -> Option<(u64, u64)> {
         Some((number, width)) => (number, width.parse().ok().filter(|w| (1..TILE_WIDTH).contains(w))?),
         None => (path, TILE_WIDTH),
     };
+
     let mut index = 0u64;
     for element in number.split('/') {
         let digits = element.strip_prefix('x').unwrap_or(element);
-        let value: u64 = digits.parse().ok().filter(|_| digits.len() == 3)?;
+        if digits.len() != 3 {
+            return None;
+        }
+        let value: u64 = digits.parse().ok()?;
         index = index.checked_mul(1000)?.checked_add(value)?;
     }
-    (index <= TREE_SIZE_MAX && number_path(index, width) == path).then_some((index, width))
+
+    let is_canonical = index <= TREE_SIZE_MAX && number_path(index, width) == path;
+    if is_canonical { Some((index, width)) } else { None }
 }
 
 /// Every tile of a tree with its width, lowest level first.

@@ -74,9 +74,12 @@ pub struct VerifiedAnnouncement {
 impl VerifiedAnnouncement {
     /// Whether an inline envelope has a header from a later version, so that its bytes could not be checked.
     pub(crate) fn has_unchecked_inline(&self) -> bool {
-        let entry =
-            |index: LeafIndex| self.entries.get(usize::try_from(index.0.checked_sub(self.frontier.size().0)?).ok()?);
-        self.inline.iter().any(|envelope| entry(envelope.index).and_then(CheckedEntry::header).is_none())
+        self.inline.iter().any(|envelope| self.find_header(envelope.index).is_none())
+    }
+
+    fn find_header(&self, index: LeafIndex) -> Option<&EnvelopeHeader> {
+        let offset = index.0.checked_sub(self.frontier.size().0)?;
+        self.entries.get(usize::try_from(offset).ok()?)?.header()
     }
 }
 
@@ -90,11 +93,15 @@ impl Announcement {
     pub fn peek_log(bytes: &[u8]) -> Option<LogId> {
         let mut decoder = minicbor::Decoder::new(bytes);
         decoder.map().ok().flatten()?;
-        (decoder.u8().ok()? == 0).then_some(())?;
+        let first_key = decoder.u8().ok()?;
+        if first_key != 0 {
+            return None;
+        }
         LogId::try_from(decoder.bytes().ok()?).ok()
     }
 
-    /// Checks everything that needs no local state: cheap checks first, the signatures last.
+    /// Decodes a gossip message with new entries of a log, and verifies them against its signed checkpoint. Needs
+    /// no local copy of the log.
     ///
     /// # Errors
     /// Use [`AnnouncementError::is_invalid_for_anybody`] to distinguish invalid messages from a roster mismatch.
@@ -103,25 +110,32 @@ impl Announcement {
         directory: &LogDirectory,
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedAnnouncement, AnnouncementError> {
-        let this: Self = codec::decode(bytes, FRAME_BYTES_MAX)?;
-        let known = directory.log(&this.log).ok_or(AnnouncementError::UnknownLog(this.log))?;
-        if this.entries.is_empty() || this.entries.len() > FLUSH_LEAVES_MAX || this.frontier.len() > PROOF_HASHES_MAX {
+        let message: Self = codec::decode(bytes, FRAME_BYTES_MAX)?;
+        let known_log = directory.log(&message.log).ok_or(AnnouncementError::UnknownLog(message.log))?;
+        let is_over_limit = message.entries.len() > FLUSH_LEAVES_MAX || message.frontier.len() > PROOF_HASHES_MAX;
+        if message.entries.is_empty() || is_over_limit {
             return Err(AnnouncementError::Count);
         }
-        let note = known.parse_note(&this.note)?;
-        let frontier =
-            Frontier::from_parts(TreeSize(this.first.0), this.frontier).map_err(|_| AnnouncementError::Frontier)?;
+        let note = known_log.parse_note(&message.note)?;
+
+        // The frontier stands for all earlier leaves. With the new ones appended, it must give the checkpoint's
+        // root.
+        let frontier = Frontier::from_parts(TreeSize(message.first.0), message.frontier)
+            .map_err(|_| AnnouncementError::Frontier)?;
         let mut after = frontier.clone();
-        let mut entries = Vec::with_capacity(this.entries.len());
-        for entry in this.entries {
-            let entry = entry.check(directory.consortium(), &this.log)?;
+        let mut entries = Vec::with_capacity(message.entries.len());
+        for entry in message.entries {
+            let entry = entry.check(directory.consortium(), &message.log)?;
             after.append(entry.leaf_hash());
             entries.push(entry);
         }
         ensure(after.size() == note.checkpoint.size && after.root() == note.checkpoint.root, AnnouncementError::Root)?;
-        check_inline(&this.inline, this.first, &entries)?;
-        let checkpoint = Arc::new(known.verify_note(note, verifier)?);
-        Ok(VerifiedAnnouncement { log: this.log, checkpoint, frontier, after, entries, inline: this.inline })
+
+        check_inline(&message.inline, message.first, &entries)?;
+
+        // The signatures come last, because they cost the most.
+        let checkpoint = Arc::new(known_log.verify_note(note, verifier)?);
+        Ok(VerifiedAnnouncement { log: message.log, checkpoint, frontier, after, entries, inline: message.inline })
     }
 }
 
@@ -133,7 +147,8 @@ pub fn choose_inline(
     mut envelope: impl FnMut(LeafIndex, &Entry) -> Option<Vec<u8>>,
 ) -> Vec<InlineEnvelope> {
     let mut inline = Vec::new();
-    let mut total = 0;
+    let mut total_bytes = 0;
+
     for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
         if !entry.leaf.flags.urgent || entry.header.is_none() {
             continue;
@@ -141,12 +156,14 @@ pub fn choose_inline(
         let Some(bytes) = envelope(index, entry).filter(|bytes| bytes.len() <= INLINE_ENVELOPE_BYTES_MAX) else {
             continue;
         };
-        if total + bytes.len() > INLINE_TOTAL_BYTES_MAX {
+
+        if total_bytes + bytes.len() > INLINE_TOTAL_BYTES_MAX {
             break;
         }
-        total += bytes.len();
+        total_bytes += bytes.len();
         inline.push(InlineEnvelope { index, bytes });
     }
+
     inline
 }
 
@@ -158,9 +175,11 @@ fn check_inline(
     let total: usize = inline.iter().map(|envelope| envelope.bytes.len()).sum();
     ensure(total <= INLINE_TOTAL_BYTES_MAX, AnnouncementError::Inline)?;
     ensure(inline.is_sorted_by(|a, b| a.index < b.index), AnnouncementError::Inline)?;
+
     for envelope in inline {
         let at = envelope.index.0.checked_sub(first.0).and_then(|at| usize::try_from(at).ok());
         let entry = at.and_then(|at| entries.get(at)).ok_or(AnnouncementError::Inline)?;
+
         let flags = entry.leaf().flags;
         let fits = envelope.bytes.len() <= INLINE_ENVELOPE_BYTES_MAX && flags.urgent && flags.header_follows;
         // A body with an unknown header format cannot be checked. It is ignored, without penalising the forwarder.

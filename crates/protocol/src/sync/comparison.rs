@@ -82,45 +82,48 @@ impl HeadRangeDigest {
 
 impl HeadsComparison {
     /// Builds the response to a query from the local heads.
-    pub fn answer(table: &HeadsTable, asked: &HeadRangeDigest) -> Self {
-        let same = table.root_between(asked.after, asked.through) == asked.digest;
-        if same { Self::Same } else { Self::tell(table, asked) }
+    pub fn answer(table: &HeadsTable, query: &HeadRangeDigest) -> Self {
+        let same = table.root_between(query.after, query.through) == query.digest;
+        if same { Self::Same } else { Self::tell(table, query) }
     }
 
     /// Builds the response for a range that is known to differ.
-    pub fn tell(table: &HeadsTable, asked: &HeadRangeDigest) -> Self {
-        let heads: Vec<LogHead> = table.between(asked.after, asked.through).collect();
+    pub fn tell(table: &HeadsTable, query: &HeadRangeDigest) -> Self {
+        let heads: Vec<LogHead> = table.between(query.after, query.through).collect();
         if heads.len() <= HEADS_PER_ANSWER_MAX {
             return Self::Heads(heads);
         }
-        let mut after = asked.after;
+
+        let mut after = query.after;
         let mut parts = Vec::with_capacity(STRETCHES_PER_ANSWER);
         let mut chunks = heads.chunks(heads.len().div_ceil(STRETCHES_PER_ANSWER)).peekable();
         while let Some(last) = chunks.next().and_then(|chunk| chunk.last()) {
             // Extend the last part to the end of the range, where the requester may have logs that this hub lacks.
-            let through = if chunks.peek().is_some() { last.log } else { asked.through };
+            let through = if chunks.peek().is_some() { last.log } else { query.through };
             parts.push(HeadRangeDigest::of(table, after, through));
             after = Some(through);
         }
         Self::Parts(parts)
     }
 
-    /// Whether this is a valid response to `asked`: sorted, within the range, and without gaps.
-    pub fn answers(&self, asked: &HeadRangeDigest) -> bool {
+    /// Whether this is a valid response to `query`: sorted, within the range, and without gaps.
+    pub fn answers(&self, query: &HeadRangeDigest) -> bool {
         match self {
             Self::Same => true,
             Self::Heads(heads) => {
-                let is_inside = |log: LogId| asked.after.is_none_or(|after| after < log) && log <= asked.through;
+                let is_inside = |log: LogId| query.after.is_none_or(|after| after < log) && log <= query.through;
                 heads.iter().all(|head| is_inside(head.log)) && heads.is_sorted_by(|a, b| a.log < b.log)
             }
             Self::Parts(parts) => {
-                let mut after = asked.after;
-                let joins = |part: &HeadRangeDigest| {
-                    let joins = part.after == after && after.is_none_or(|after| after < part.through);
+                let mut after = query.after;
+                for part in parts {
+                    let is_empty = after.is_some_and(|after| after >= part.through);
+                    if part.after != after || is_empty {
+                        return false;
+                    }
                     after = Some(part.through);
-                    joins
-                };
-                parts.iter().all(joins) && parts.last().is_some_and(|last| last.through == asked.through)
+                }
+                parts.last().is_some_and(|last| last.through == query.through)
             }
         }
     }
@@ -135,10 +138,14 @@ impl HeadsComparison {
                 ComparisonFollowUp { news: heads, questions: Vec::new() }
             }
             Self::Parts(parts) => {
-                let parts = parts.iter().take(STRETCHES_PER_ANSWER);
-                let own = parts.map(|part| (part, HeadRangeDigest::of(table, part.after, part.through)));
-                let differing = own.filter(|(part, own)| own != *part);
-                ComparisonFollowUp { news: Vec::new(), questions: differing.map(|(_, own)| own).collect() }
+                let mut questions = Vec::new();
+                for part in parts.iter().take(STRETCHES_PER_ANSWER) {
+                    let local = HeadRangeDigest::of(table, part.after, part.through);
+                    if local != *part {
+                        questions.push(local);
+                    }
+                }
+                ComparisonFollowUp { news: Vec::new(), questions }
             }
         }
     }

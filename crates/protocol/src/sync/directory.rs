@@ -80,6 +80,7 @@ impl KnownLog {
     /// [`NoteVerifyError`] says whether the note is malformed or signed by keys that the roster does not name.
     pub fn parse_note(&self, note: &str) -> Result<UnverifiedNote, NoteVerifyError> {
         let origin = Origin::parse(&self.origin).map_err(|_| NoteVerifyError::UnknownKeys)?;
+
         let mut malformed = None;
         for period in self.keys.iter().rev() {
             match SignedCheckpoint::parse(note, &origin, &period.keys) {
@@ -92,6 +93,7 @@ impl KnownLog {
                 Err(error) => malformed = Some(error),
             }
         }
+
         Err(malformed.map_or(NoteVerifyError::UnknownKeys, NoteVerifyError::Malformed))
     }
 
@@ -119,7 +121,8 @@ impl KnownLog {
         verifier: &dyn SignatureVerifier,
     ) -> Result<(ProvenFork, &LogKeyPeriod), EvidenceError> {
         let origin = Origin::parse(&self.origin).map_err(|_| EvidenceError::Keys)?;
-        let mut refused = EvidenceError::Keys;
+
+        let mut last_error = EvidenceError::Keys;
         for period in &self.keys {
             match share.verify(&origin, &period.keys, verifier) {
                 Ok(fork) if [&fork.older, &fork.newer].iter().all(|note| period.covers(note.timestamp)) => {
@@ -127,10 +130,10 @@ impl KnownLog {
                 }
                 // Signed by the keys of another period.
                 Ok(_) | Err(EvidenceError::Note(NoteError::MissingLine)) => {}
-                Err(error) => refused = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(refused)
+        Err(last_error)
     }
 }
 

@@ -130,7 +130,14 @@ impl EnvelopeQueue {
 
     /// Builds as many requests as the per-peer limits allow.
     pub fn due_requests(&mut self) -> Vec<EnvelopeRequest> {
-        std::iter::from_fn(|| Some(self.requests()).filter(|requests| !requests.is_empty())).flatten().collect()
+        let mut requests = Vec::new();
+        loop {
+            let round = self.requests();
+            if round.is_empty() {
+                return requests;
+            }
+            requests.extend(round);
+        }
     }
 
     /// Envelopes not yet stored.
@@ -149,16 +156,19 @@ impl EnvelopeQueue {
     }
 
     fn want(&mut self, envelope: WantedEnvelope, source: EnvelopeSource) {
-        let of_origin = self.per_origin.get(&source.origin).copied().unwrap_or(0);
-        let full = self.wanted.len() >= QUEUED_MAX || of_origin >= QUEUED_PER_ORIGIN_MAX;
-        let tried = BTreeSet::new();
-        let next = source.next(&self.peers, &tried);
-        if let (Some(hub), false, false) = (next, full, self.wanted.contains_key(&envelope.leaf)) {
-            *self.per_origin.entry(source.origin).or_default() += 1;
-            let place = EnvelopeFetchState::InLine(hub);
-            self.wanted.insert(envelope.leaf, QueuedEnvelope { envelope, source, place, tried });
-            self.peers.entry(hub).or_default().line.insert(envelope.leaf);
+        let origin_count = self.per_origin.get(&source.origin).copied().unwrap_or(0);
+        let is_full = self.wanted.len() >= QUEUED_MAX || origin_count >= QUEUED_PER_ORIGIN_MAX;
+        if is_full || self.wanted.contains_key(&envelope.leaf) {
+            return;
         }
+
+        let tried = BTreeSet::new();
+        let Some(hub) = source.next(&self.peers, &tried) else { return };
+
+        *self.per_origin.entry(source.origin).or_default() += 1;
+        let queued = QueuedEnvelope { envelope, source, place: EnvelopeFetchState::InLine(hub), tried };
+        self.wanted.insert(envelope.leaf, queued);
+        self.peers.entry(hub).or_default().line.insert(envelope.leaf);
     }
 
     fn forget(&mut self, leaf: &LeafPosition) {
@@ -187,10 +197,13 @@ impl EnvelopeQueue {
 
     fn peer_down(&mut self, hub: HubId) {
         self.peers.remove(&hub);
-        let places = [EnvelopeFetchState::Asked(hub), EnvelopeFetchState::InLine(hub)];
-        let with_it = |wanted: &QueuedEnvelope| places.contains(&wanted.place);
-        let leaves: Vec<_> = self.wanted.iter().filter(|(_, wanted)| with_it(wanted)).map(|(leaf, _)| *leaf).collect();
-        leaves.into_iter().for_each(|leaf| self.failed(leaf, hub));
+        let states = [EnvelopeFetchState::Asked(hub), EnvelopeFetchState::InLine(hub)];
+        let is_assigned = |wanted: &QueuedEnvelope| states.contains(&wanted.place);
+        let leaves: Vec<_> =
+            self.wanted.iter().filter(|(_, wanted)| is_assigned(wanted)).map(|(leaf, _)| *leaf).collect();
+        for leaf in leaves {
+            self.failed(leaf, hub);
+        }
     }
 
     /// Reassigns the envelope to the next peer, or drops it if none is left.
@@ -209,18 +222,22 @@ impl EnvelopeQueue {
     /// Builds at most one new request for each peer that has capacity.
     fn requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut out = Vec::new();
-        let with_room = |peer: &PeerFetchQueue| peer.requests < REQUESTS_PER_PEER_MAX && !peer.line.is_empty();
-        for (hub, peer) in self.peers.iter_mut().filter(|(_, peer)| with_room(peer)) {
-            let mut draft = EnvelopeBatch::default();
+        let is_ready = |peer: &PeerFetchQueue| peer.requests < REQUESTS_PER_PEER_MAX && !peer.line.is_empty();
+        for (hub, peer) in self.peers.iter_mut().filter(|(_, peer)| is_ready(peer)) {
+            let mut batch = EnvelopeBatch::default();
             for leaf in &peer.line {
-                let Some(wanted) = self.wanted.get_mut(leaf).filter(|wanted| draft.add(wanted.envelope)) else { break };
+                let Some(wanted) = self.wanted.get_mut(leaf) else { break };
+                if !batch.add(wanted.envelope) {
+                    break;
+                }
                 wanted.place = EnvelopeFetchState::Asked(*hub);
             }
-            for envelope in &draft.envelopes {
+
+            for envelope in &batch.envelopes {
                 peer.line.remove(&envelope.leaf);
             }
             peer.requests += 1;
-            out.push(EnvelopeRequest { peer: *hub, envelopes: draft.envelopes });
+            out.push(EnvelopeRequest { peer: *hub, envelopes: batch.envelopes });
         }
         out
     }

@@ -51,6 +51,7 @@ impl Heartbeat {
     /// Returns the due leaves and marks them as written. Setting the clock back neither repeats a slot nor delays HEADS.
     pub fn tick(&mut self, now: UnixSeconds) -> Vec<DueLeaf> {
         let mut due = Vec::new();
+
         let steady = self.clock.read(now);
         let changed = self.change_since.is_some_and(|since| steady.0.saturating_sub(since.0) >= HEADS_DUE_S);
         let silent = self.last_heads.is_none_or(|last| steady.0.saturating_sub(last.0) >= HEADS_INTERVAL_S);
@@ -59,6 +60,8 @@ impl Heartbeat {
             self.change_since = None;
             due.push(DueLeaf::Heads);
         }
+
+        // A slot's leaf is written once that slot has ended.
         let finished = (now.0 / SLOT_S).checked_sub(1);
         match (self.last_slot, finished) {
             (None, Some(slot)) => self.last_slot = Some(slot),
@@ -68,6 +71,7 @@ impl Heartbeat {
             }
             _ => {}
         }
+
         due
     }
 }

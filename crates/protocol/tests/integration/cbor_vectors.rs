@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use cresset_protocol::codec::check_canonical;
+use cresset_protocol::codec::{CodecError, check_canonical};
 use serde_json::Value;
 
 /// RFC 8949 appendix A: what the profile has is accepted, floats, tags, other simple values and indefinite lengths are not.
@@ -36,7 +36,10 @@ fn every_reject_vector_is_refused() {
         for (class, cases) in classes.as_object().unwrap() {
             for case in cases.as_array().unwrap() {
                 let text = case.as_str().unwrap();
-                assert!(check_canonical(&hex(text)).is_err(), "{group}/{class}: {text}");
+                assert!(
+                    matches!(check_canonical(&hex(text)), Err(CodecError::NotCanonical { .. })),
+                    "{group}/{class}: {text}"
+                );
                 refused += 1;
             }
         }

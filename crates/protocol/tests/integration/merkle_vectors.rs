@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::{LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::merkle::{
-    MemoryTree, covering_subtrees, is_subtree, leaf_hash, prove_subtree_consistency, prove_subtree_inclusion,
-    subtree_hash, verify_consistency, verify_inclusion, verify_subtree_consistency, verify_subtree_inclusion,
+    MemoryTree, MerkleError, covering_subtrees, is_subtree, leaf_hash, prove_subtree_consistency,
+    prove_subtree_inclusion, subtree_hash, verify_consistency, verify_inclusion, verify_subtree_consistency,
+    verify_subtree_inclusion,
 };
 use cresset_test_support::data as test_data;
 use data_encoding::{BASE64, HEXLOWER};
@@ -106,7 +107,7 @@ fn real_log_inclusion_at_a_billion_leaves() {
         )
     };
     assert_eq!(verify(&leaf), Ok(()));
-    assert!(verify(&leaf_hash(b"another leaf")).is_err());
+    assert!(matches!(verify(&leaf_hash(b"another leaf")), Err(MerkleError::Root)));
 }
 
 const MTC_SIZE: u64 = 130;

@@ -10,7 +10,7 @@ use cresset_protocol::ids::{
     SegmentRoot, UnixSeconds,
 };
 use cresset_protocol::limits::FRAME_BYTES_MAX;
-use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::entry::{Entry, EntryError};
 use cresset_protocol::sync::announcement::Announcement;
 
 const ROUNDS: u64 = 2_500;
@@ -185,7 +185,13 @@ fn no_mutated_header_passes_under_its_leaf() {
                 continue;
             }
             tried += 1;
-            assert!(entry_of(&header, wire.clone()).check(&CONSORTIUM, &log(1)).is_err(), "round {tried}");
+            assert!(
+                matches!(
+                    entry_of(&header, wire.clone()).check(&CONSORTIUM, &log(1)),
+                    Err(EntryError::HeaderDigest | EntryError::Header(_) | EntryError::HeaderSize(_))
+                ),
+                "round {tried}"
+            );
             if let Ok(other) = EnvelopeHeader::from_wire(&wire, &CONSORTIUM, &log(1)) {
                 assert_eq!(other.to_wire(), wire, "a header has one encoding; round {tried}");
                 assert_ne!(other, header, "round {tried}");
@@ -202,6 +208,6 @@ fn an_extension_changes_the_digest_of_a_header() {
         let mut wire = header.to_wire();
         wire[0] += 1;
         wire.extend_from_slice(&[0x19, 0x03, 0xe8, 0x05]);
-        assert!(entry_of(&header, wire).check(&CONSORTIUM, &log(1)).is_err());
+        assert!(matches!(entry_of(&header, wire).check(&CONSORTIUM, &log(1)), Err(EntryError::HeaderDigest)));
     }
 }

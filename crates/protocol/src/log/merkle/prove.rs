@@ -73,19 +73,23 @@ pub fn prove_subtree_inclusion(
     let mut end = subtree.end;
     ensure(end <= TREE_SIZE_MAX && is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
     ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
-    let mut from_root = Vec::new();
+
+    // Walk from the root down to the leaf, and collect the hash of the other child at each level.
+    let mut proof = Vec::new();
     while end - start > 1 {
         let middle = start + left_size(end - start);
         if index.0 < middle {
-            from_root.push(range_hash(nodes, middle, end)?);
+            proof.push(range_hash(nodes, middle, end)?);
             end = middle;
         } else {
-            from_root.push(range_hash(nodes, start, middle)?);
+            proof.push(range_hash(nodes, start, middle)?);
             start = middle;
         }
     }
-    from_root.reverse();
-    Ok(from_root)
+
+    // A proof lists its hashes from the leaf up.
+    proof.reverse();
+    Ok(proof)
 }
 
 /// Proof that the tree of `old_size` is a prefix of the tree of `new_size`.
@@ -160,38 +164,46 @@ enum StartHashPlace {
     InProof,
 }
 
+/// Builds the proof that the leaves `subtree` are part of the Merkle tree of `size` leaves (RFC 9162 section
+/// 2.1.4).
+///
+/// `start_hash` says whether the proof includes the hash of its deepest node even if the verifier already has it.
 fn descend(
     nodes: &dyn NodeSource,
     subtree: std::ops::Range<u64>,
     size: u64,
-    seed: StartHashPlace,
+    mut start_hash: StartHashPlace,
 ) -> Result<Vec<NodeHash>, ProveError> {
-    // (low, high) is the node under consideration; the subtree lies inside it all the way down.
+    let mut start = subtree.start;
+    let end = subtree.end;
+    let mut proof = Vec::new();
+
+    // Walk down from the root and collect the siblings. `low..high` is the current node, which contains `start..end`.
     let mut low = 0;
     let mut high = size;
-    let mut start = subtree.start;
-    let mut seed = seed;
-    let end = subtree.end;
-    let mut from_root = Vec::new();
     while (low, high) != (start, end) {
         let middle = low + left_size(high - low);
         if end <= middle {
-            from_root.push(range_hash(nodes, middle, high)?);
+            proof.push(range_hash(nodes, middle, high)?);
             high = middle;
         } else {
             if start < middle {
-                seed = StartHashPlace::InProof;
+                // The subtree spans both children, so the walk ends at a part of it, whose hash the verifier lacks.
+                start_hash = StartHashPlace::InProof;
                 start = middle;
             }
-            from_root.push(range_hash(nodes, low, middle)?);
+            proof.push(range_hash(nodes, low, middle)?);
             low = middle;
         }
     }
-    if seed == StartHashPlace::InProof {
-        from_root.push(range_hash(nodes, low, high)?);
+
+    if start_hash == StartHashPlace::InProof {
+        proof.push(range_hash(nodes, low, high)?);
     }
-    from_root.reverse();
-    Ok(from_root)
+
+    // A proof lists its hashes from the bottom up.
+    proof.reverse();
+    Ok(proof)
 }
 
 /// Hash over an aligned, non-empty range.

@@ -34,7 +34,7 @@ fn an_inclusion_proof_shows_the_tree_before_its_leaf() {
             let refused = frontier_before(LeafIndex(index), TreeSize(size), &longer);
             assert_eq!(refused, Err(MerkleError::ProofLength), "{index} of {size}");
         }
-        assert!(frontier_before(LeafIndex(size), TreeSize(size), &[]).is_err());
+        assert!(matches!(frontier_before(LeafIndex(size), TreeSize(size), &[]), Err(MerkleError::IndexOutside { .. })));
     }
 }
 
@@ -88,7 +88,10 @@ fn explicit_transcripts_show_both_roots() {
         let transcript = prove_explicit_consistency(&new, TreeSize(old), TreeSize(37)).unwrap();
         let roots = explicit_consistency_roots(TreeSize(old), TreeSize(37), &transcript).unwrap();
         assert_eq!(roots, (tree(old).root(), new.root()), "{old}");
-        assert!(explicit_consistency_roots(TreeSize(old), TreeSize(37), &transcript[1..]).is_err());
+        assert!(matches!(
+            explicit_consistency_roots(TreeSize(old), TreeSize(37), &transcript[1..]),
+            Err(MerkleError::ProofLength)
+        ));
     }
 }
 

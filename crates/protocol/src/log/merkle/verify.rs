@@ -37,25 +37,29 @@ pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> 
     if index.0 >= size.0 {
         return Err(MerkleError::IndexOutside { index: index.0, start: 0, end: size.0 });
     }
-    let mut at = index.0;
+
+    // Walk from the root down to the leaf. `position` is the leaf's index within the current node of `width`
+    // leaves.
+    let mut position = index.0;
     let mut width = size.0;
-    let mut lefts = Vec::new();
+    let mut left_siblings = Vec::new();
     let mut from_root = proof.iter().rev();
     while width > 1 {
         let sibling = from_root.next().ok_or(MerkleError::ProofLength)?;
-        let left = left_size(width);
-        if at < left {
-            width = left;
+        let left_width = left_size(width);
+        if position < left_width {
+            width = left_width;
         } else {
-            lefts.push(*sibling);
-            (at, width) = (at - left, width - left);
+            left_siblings.push(*sibling);
+            position -= left_width;
+            width -= left_width;
         }
     }
+
     if from_root.next().is_some() {
-        Err(MerkleError::ProofLength)
-    } else {
-        Frontier::from_parts(TreeSize(index.0), lefts)
+        return Err(MerkleError::ProofLength);
     }
+    Frontier::from_parts(TreeSize(index.0), left_siblings)
 }
 
 /// Verifies that a leaf is at `index` of the log, inside the subtree with this hash.
@@ -106,16 +110,15 @@ pub fn verify_subtree_consistency(
     let size = size.0;
     ensure(size <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(size))?;
     ensure(end <= size && is_subtree(start, end), MerkleError::NoSubtree { start, end, size })?;
+
     if start == end {
-        return match (proof, *subtree_hash == empty_root()) {
-            ([], true) => Ok(()),
-            ([], false) => Err(MerkleError::OldRoot),
-            _ => Err(MerkleError::ProofLength),
-        };
+        ensure(proof.is_empty(), MerkleError::ProofLength)?;
+        return ensure(*subtree_hash == empty_root(), MerkleError::OldRoot);
     }
-    let (old, new) = climb_both(start, end, size, ProofStartHash::Known(*subtree_hash), proof)?;
-    ensure(old == *subtree_hash, MerkleError::OldRoot)?;
-    if new == *root { Ok(()) } else { Err(MerkleError::Root) }
+
+    let (computed_subtree, computed_root) = climb_both(start, end, size, ProofStartHash::Known(*subtree_hash), proof)?;
+    ensure(computed_subtree == *subtree_hash, MerkleError::OldRoot)?;
+    ensure(computed_root == *root, MerkleError::Root)
 }
 
 /// Computes the older and the newer root from a consistency proof that includes its starting hash.
@@ -157,32 +160,39 @@ enum ProofStartHash {
     InProof,
 }
 
-/// Mirrors the construction of a subtree consistency proof: the hashes of the subtree and of the whole tree.
+/// Computes two hashes from a consistency proof: that of the subtree `start..end`, and the root of the whole tree
+/// of `size` leaves. Each level of recursion descends to one child, and uses up the last hash of the proof.
 fn climb_both(
     start: u64,
     end: u64,
     size: u64,
-    seed: ProofStartHash,
+    start_hash: ProofStartHash,
     proof: &[NodeHash],
 ) -> Result<(NodeHash, NodeHash), MerkleError> {
+    // The deepest node is the subtree itself, so both hashes are the same.
     if start == 0 && end == size {
-        return match (seed, proof) {
+        return match (start_hash, proof) {
             (ProofStartHash::Known(hash), []) => Ok((hash, hash)),
             (ProofStartHash::InProof, [hash]) => Ok((*hash, *hash)),
             _ => Err(MerkleError::ProofLength),
         };
     }
+
     let (sibling, rest) = proof.split_last().ok_or(MerkleError::ProofLength)?;
-    let left = left_size(size);
-    if end <= left {
-        let (old, new) = climb_both(start, end, left, seed, rest)?;
-        Ok((old, node_hash(&new, sibling)))
-    } else if left <= start {
-        let (old, new) = climb_both(start - left, end - left, size - left, seed, rest)?;
-        Ok((old, node_hash(sibling, &new)))
+    let left_width = left_size(size);
+    if end <= left_width {
+        // The subtree lies within the left child.
+        let (subtree_hash, child_hash) = climb_both(start, end, left_width, start_hash, rest)?;
+        Ok((subtree_hash, node_hash(&child_hash, sibling)))
+    } else if left_width <= start {
+        // The subtree lies within the right child.
+        let (subtree_hash, child_hash) =
+            climb_both(start - left_width, end - left_width, size - left_width, start_hash, rest)?;
+        Ok((subtree_hash, node_hash(sibling, &child_hash)))
     } else {
         // The subtree contains the whole left child, so it starts at 0 and its own hash is not a node of the tree.
-        let (old, new) = climb_both(0, end - left, size - left, ProofStartHash::InProof, rest)?;
-        Ok((node_hash(sibling, &old), node_hash(sibling, &new)))
+        let (subtree_hash, child_hash) =
+            climb_both(0, end - left_width, size - left_width, ProofStartHash::InProof, rest)?;
+        Ok((node_hash(sibling, &subtree_hash), node_hash(sibling, &child_hash)))
     }
 }

@@ -8,6 +8,8 @@ use crate::ids::TreeSize;
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 
 impl Writer {
+    /// Adds a caller's leaves to the queue for the next flush. Refuses them at once if they cannot fit in one
+    /// flush, or if too many leaves already await a signature.
     pub(super) fn append(
         &mut self,
         now: WriterTime,
@@ -20,27 +22,34 @@ impl Writer {
         if leaves == 0 || leaves > FLUSH_LEAVES_MAX || append.announced_bytes > FLUSH_BYTES_MAX {
             return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::TooLarge });
         }
+
         // The limit applies only to volatile appends, because durable ones were already acknowledged in an earlier run.
-        let room = match append.lane {
+        let limit = match append.lane {
             Lane::Urgent | Lane::Barrier => WRITER_OUTSTANDING_MAX,
             Lane::Normal => WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE,
         };
-        if durability == Durability::Volatile && self.outstanding + leaves > room {
+        if durability == Durability::Volatile && self.outstanding + leaves > limit {
             return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
         }
+
         let state = match durability {
             Durability::Queued => AppendState::Queued,
             Durability::Volatile if self.gate.is_open() => AppendState::Volatile,
             Durability::Volatile => {
+                // Signing may stay blocked for long, so write the append to the durable queue now.
                 out.push(LogWriterOutput::Queue(ticket));
                 AppendState::Queueing
             }
         };
+
+        // Remember the oldest caller without an answer, so that the writer wakes up in time to give one.
         let answered = durability == Durability::Queued;
         self.waiting.insert(ticket, PendingAppend { since: now.millis, leaves, state, answered });
         if !answered {
-            self.unanswered_since = Some(self.unanswered_since.map_or(now.millis, |since| since.min(now.millis)));
+            let oldest = self.unanswered_since.unwrap_or(now.millis);
+            self.unanswered_since = Some(oldest.min(now.millis));
         }
+
         self.outstanding += leaves;
         self.lanes.push(now, append);
     }
@@ -60,23 +69,26 @@ impl Writer {
 
     /// Reports the current status to each caller that has waited for `sign_wait_ms`.
     pub(super) fn answer_late(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
-        for (ticket, waiting) in &mut self.waiting {
-            if waiting.answered || waiting.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
+        for (ticket, append) in &mut self.waiting {
+            if append.answered || append.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
                 continue;
             }
-            let answer = match waiting.state {
+
+            let answer = match append.state {
                 AppendState::Flushing { first, persisted: true } => AppendOutcome::Pending { first },
                 // The write to disk did not finish in time.
                 AppendState::Flushing { persisted: false, .. } | AppendState::Queueing => AppendOutcome::Unavailable,
                 AppendState::Queued => AppendOutcome::Queued,
                 AppendState::Volatile => {
-                    waiting.state = AppendState::Queueing;
-                    waiting.since = now.millis;
+                    // Make the append durable first. The caller is answered when that ends.
+                    append.state = AppendState::Queueing;
+                    append.since = now.millis;
                     out.push(LogWriterOutput::Queue(*ticket));
                     continue;
                 }
             };
-            waiting.answered = true;
+
+            append.answered = true;
             out.push(LogWriterOutput::Answer { ticket: *ticket, answer });
         }
     }
@@ -84,7 +96,9 @@ impl Writer {
     pub(super) fn finish(&mut self, ticket: AppendTicket, size: TreeSize, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.remove(&ticket) else { return };
         self.outstanding = self.outstanding.saturating_sub(waiting.leaves);
-        if let (false, AppendState::Flushing { first, .. }) = (waiting.answered, waiting.state) {
+        if !waiting.answered
+            && let AppendState::Flushing { first, .. } = waiting.state
+        {
             out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Signed { first, size } });
         }
     }

@@ -7,25 +7,29 @@ use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 
 impl Writer {
+    /// Begins to persist the queued appends, if they are due, signing is allowed, and no other flush is running.
     pub(super) fn start_flush_if_due(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         if !self.gate.is_open() || !matches!(self.stage, FlushStage::Idle) {
             return;
         }
-        let Some(taken) = self.lanes.take_if_due(now) else { return };
+        let Some(appends) = self.lanes.take_if_due(now) else { return };
+
+        // Extend a copy of the tree's frontier. The writer adopts it only after the leaves are on disk.
         let before = self.frontier.clone();
         let first = LeafIndex(before.size().0);
         let mut after = before.clone();
-        let mut tickets = Vec::with_capacity(taken.len());
-        for append in taken {
+        let mut tickets = Vec::with_capacity(appends.len());
+        for append in appends {
             let index = LeafIndex(after.size().0);
             for leaf in append.leaves {
                 after.append(leaf);
             }
-            if let Some(waiting) = self.waiting.get_mut(&append.ticket) {
-                waiting.state = AppendState::Flushing { first: index, persisted: false };
+            if let Some(pending) = self.waiting.get_mut(&append.ticket) {
+                pending.state = AppendState::Flushing { first: index, persisted: false };
             }
             tickets.push(append.ticket);
         }
+
         let head = Head { size: after.size(), root: after.root() };
         let flush = Flush { first, tickets, head, before, after };
         out.push(LogWriterOutput::Persist(flush.clone()));
@@ -65,13 +69,14 @@ impl Writer {
     pub(super) fn signed(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Signing(mut flight) => {
-                let wanted = flight.flush.head;
-                let names_it = note.checkpoint.origin == self.config.origin
-                    && note.checkpoint.size == wanted.size
-                    && note.checkpoint.root == wanted.root;
+                let expected = flight.flush.head;
+                let matches_flush = note.checkpoint.origin == self.config.origin
+                    && note.checkpoint.size == expected.size
+                    && note.checkpoint.root == expected.root;
                 let keys = LogKeyPeriod::keys_at(&self.config.keys, note.timestamp);
+
                 // Never publish an invalid signature from a faulty token. Retry later instead.
-                if names_it && keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok()) {
+                if matches_flush && keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok()) {
                     out.push(LogWriterOutput::PersistNote(note.clone()));
                     FlushStage::PersistingNote(InFlightFlush { retry_at: None, ..flight }, note)
                 } else {
@@ -102,7 +107,7 @@ impl Writer {
     }
 
     pub(super) fn failed(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
-        let at = now.millis.saturating_add(self.config.pace.retry_ms);
+        let retry_at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
             (_, WriterStep::FenceConflict) => return self.halt(out),
             (_, WriterStep::Queue(ticket)) => return self.finish_queueing(ticket, false, out),
@@ -112,7 +117,7 @@ impl Writer {
             | (FlushStage::PersistingNote(flight, _), WriterStep::PersistNote) => flight,
             _ => return,
         };
-        flight.retry_at = Some(at);
+        flight.retry_at = Some(retry_at);
     }
 
     pub(super) fn repeat_failed(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
@@ -120,6 +125,7 @@ impl Writer {
         if flight.retry_at.is_none_or(|at| at > now.millis) {
             return;
         }
+
         flight.retry_at = None;
         let command = match &self.stage {
             FlushStage::Persisting(flight) => LogWriterOutput::Persist(flight.flush.clone()),

@@ -73,25 +73,42 @@ enum StartupGateState {
 }
 
 impl StartupGate {
+    /// Creates the gate that blocks signing until the database is known to be current.
+    ///
+    /// The fence is a separate record of the last head that was about to be signed. A database that disagrees with
+    /// it may have been restored from a backup.
     pub(super) fn new(config: &WriterConfig, resume: &WriterResumeState, now: WriterTime) -> Self {
         let pending = resume.pending.as_ref().map(|pending| pending.head);
-        let fenced =
-            resume.fence.filter(|fence| fence.generation == config.origin.generation()).map(|fence| fence.head);
-        let good = match resume.fence {
-            // A missing anti-rollback fence is normal only if the log has never been signed.
-            None => resume.signed.is_none(),
-            Some(_) => fenced.is_some() && (fenced == resume.signed || fenced == pending),
+        let fenced_head = match resume.fence {
+            Some(fence) if fence.generation == config.origin.generation() => Some(fence.head),
+            _ => None,
         };
-        let age_s = resume.signed_at.map_or(0, |at| now.wall.0.saturating_sub(at.0));
+        let matches_database = match resume.fence {
+            // A missing fence is normal only if the log has never been signed.
+            None => resume.signed.is_none(),
+            Some(_) => fenced_head.is_some() && (fenced_head == resume.signed || fenced_head == pending),
+        };
+
+        // A fenced head that is missing from the database may have been signed and sent to peers.
+        let unaccounted = match (fenced_head, resume.signed) {
+            _ if matches_database => None,
+            (Some(fenced), Some(signed)) if fenced.size < signed.size => None,
+            _ => fenced_head,
+        };
+
+        let age_s = match resume.signed_at {
+            Some(signed_at) => now.wall.0.saturating_sub(signed_at.0),
+            None => 0,
+        };
         // An operator who disables the wait takes responsibility for the database being current.
-        let recent = age_s <= NOTE_AGE_S_MAX || config.pace.gate_wait_ms == 0;
-        let beyond = |head: &Head| !good && resume.signed.is_none_or(|signed| head.size >= signed.size);
-        let alone = config.active_hubs <= 1;
+        let is_recent = age_s <= NOTE_AGE_S_MAX || config.pace.gate_wait_ms == 0;
+
+        let is_only_hub = config.active_hubs <= 1;
         Self {
-            state: if alone { StartupGateState::Open } else { StartupGateState::Closed },
-            good,
-            recent,
-            unaccounted: fenced.filter(beyond),
+            state: if is_only_hub { StartupGateState::Open } else { StartupGateState::Closed },
+            good: matches_database,
+            recent: is_recent,
+            unaccounted,
             signed: resume.signed,
             pending,
             active_hubs: config.active_hubs,
@@ -122,26 +139,36 @@ impl StartupGate {
         self.active_hubs = active_hubs;
     }
 
-    pub(super) fn peer_head(&mut self, hub: HubId, view: PeerHeadReport) -> GateVerdict {
+    /// Records what a peer holds of this hub's log, and decides whether signing may begin.
+    pub(super) fn peer_head(&mut self, hub: HubId, report: PeerHeadReport) -> GateVerdict {
         if self.state != StartupGateState::Closed {
             return GateVerdict::Wait;
         }
-        match self.judge(view) {
+
+        // A single peer with a longer or different copy keeps the gate closed.
+        match self.judge(report) {
             GateVerdict::Wait => {}
             verdict => {
                 self.contradicted = true;
                 return verdict;
             }
         }
-        if view == PeerHeadReport::Nothing && self.signed.is_some() {
+
+        if report == PeerHeadReport::Nothing && self.signed.is_some() {
             // A peer without a copy of the log cannot confirm its size.
             return GateVerdict::Wait;
         }
+
         let is_new = self.confirmed.insert(hub, ()).is_none();
+        if self.contradicted || self.good {
+            // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
+            return GateVerdict::Wait;
+        }
+
+        // Without a matching fence, a majority must confirm. Even that cannot rule out a head that only the fence knows,
+        // so such a head is reported once instead.
         let needed = answers_needed(self.active_hubs);
         match self.unaccounted {
-            // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
-            _ if self.contradicted || self.good => GateVerdict::Wait,
             Some(head) if is_new && self.confirmed.len() == needed => GateVerdict::Unaccounted(head),
             None if self.confirmed.len() >= needed => GateVerdict::Open(GateOpenReason::MajorityConfirmed),
             _ => GateVerdict::Wait,
@@ -151,16 +178,17 @@ impl StartupGate {
     /// Called when every connected peer has responded or timed out.
     pub(super) fn peers_asked(&self) -> Option<GateOpenReason> {
         let needed = if self.recent { 1 } else { answers_needed(self.active_hubs) };
-        (self.may_open() && self.confirmed.len() >= needed).then_some(GateOpenReason::PeerConfirmed)
+        if self.may_open() && self.confirmed.len() >= needed { Some(GateOpenReason::PeerConfirmed) } else { None }
     }
 
     pub(super) fn tick(&self, now: WriterTime) -> Option<GateOpenReason> {
-        self.wakeup().filter(|at| now.millis >= *at).map(|_| GateOpenReason::NoPeerReachable)
+        let deadline = self.wakeup()?;
+        if now.millis >= deadline { Some(GateOpenReason::NoPeerReachable) } else { None }
     }
 
     /// When the gate opens if no peer responds.
     pub(super) fn wakeup(&self) -> Option<u64> {
-        (self.may_open() && self.recent).then_some(self.opens_alone_at)
+        if self.may_open() && self.recent { Some(self.opens_alone_at) } else { None }
     }
 
     fn may_open(&self) -> bool {
@@ -168,8 +196,8 @@ impl StartupGate {
     }
 
     /// Compares a peer's head with the local log. Returns `Wait` if the peer is neither ahead nor in conflict.
-    fn judge(&self, view: PeerHeadReport) -> GateVerdict {
-        let head = match view {
+    fn judge(&self, report: PeerHeadReport) -> GateVerdict {
+        let head = match report {
             PeerHeadReport::Nothing => return GateVerdict::Wait,
             PeerHeadReport::Contradicts(head) => return GateVerdict::Diverged(head),
             PeerHeadReport::Head(head) => head,

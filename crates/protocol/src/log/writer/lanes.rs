@@ -56,7 +56,9 @@ impl LaneQueues {
             }
             Lane::Barrier => {
                 self.urgent.extend(self.normal.drain(..).map(|(_, append)| append));
-                (self.normal_leaves, self.normal_bytes, self.expedited) = (0, 0, 0);
+                self.normal_leaves = 0;
+                self.normal_bytes = 0;
+                self.expedited = 0;
                 self.urgent.push_back(append);
             }
         }
@@ -76,32 +78,39 @@ impl LaneQueues {
         urgent.into_iter().chain(normal).min()
     }
 
-    /// What is queued, URGENT first, up to the limits of one flush; `None` while nothing is due.
+    /// Removes and returns the appends for one flush, urgent ones first. Returns `None` while neither lane is due.
     pub(super) fn take_if_due(&mut self, now: WriterTime) -> Option<Vec<QueuedAppend>> {
+        // Urgent flushes are rate-limited. The normal lane is due when it is full, or its oldest append has waited
+        // an interval.
         let urgent_due = self.wants_token() && self.bucket.take(now.millis);
-        let waited = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
-        let normal_due = self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| waited(since));
+        let is_overdue = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
+        let normal_due = self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| is_overdue(since));
         if !urgent_due && !normal_due {
             return None;
         }
-        let mut taken = Vec::new();
-        let mut room = FlushCapacity { leaves: FLUSH_LEAVES_MAX, bytes: FLUSH_BYTES_MAX };
-        while let Some(append) = self.urgent.pop_front_if(|append| room.fits(append)) {
-            taken.push(append);
+
+        let mut batch = Vec::new();
+        let mut capacity = FlushCapacity { leaves: FLUSH_LEAVES_MAX, bytes: FLUSH_BYTES_MAX };
+        while let Some(append) = self.urgent.pop_front_if(|append| capacity.fits(append)) {
+            batch.push(append);
         }
-        // Peers store a whole flush before they process it, so keep bulk data out of an urgent flush.
-        self.was_passed_over = !self.was_passed_over && !taken.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
+
+        // Peers store a whole flush before they process it, so keep bulk data out of an urgent flush. Never do so twice in a
+        // row, or the normal lane could starve.
+        self.was_passed_over = !self.was_passed_over && !batch.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
+
         // Never overtake a remaining urgent append, because it may be a barrier.
         while !self.was_passed_over
             && self.urgent.is_empty()
-            && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| room.fits(append))
+            && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| capacity.fits(append))
         {
             self.expedited = self.expedited.saturating_sub(1);
             self.normal_leaves -= append.leaves.len();
             self.normal_bytes -= append.announced_bytes;
-            taken.push(append);
+            batch.push(append);
         }
-        Some(taken)
+
+        Some(batch)
     }
 
     fn wants_token(&self) -> bool {
@@ -123,7 +132,8 @@ impl FlushCapacity {
     fn fits(&mut self, append: &QueuedAppend) -> bool {
         match (self.leaves.checked_sub(append.leaves.len()), self.bytes.checked_sub(append.announced_bytes)) {
             (Some(leaves), Some(bytes)) => {
-                (self.leaves, self.bytes) = (leaves, bytes);
+                self.leaves = leaves;
+                self.bytes = bytes;
                 true
             }
             _ => false,
@@ -152,6 +162,7 @@ impl FlushTokenBucket {
         let refill = now.saturating_sub(self.at).saturating_mul(self.per_second);
         self.level_milli = self.level_milli.saturating_add(refill).min(self.burst_milli);
         self.at = self.at.max(now);
+
         let enough = self.level_milli >= MILLI;
         if enough {
             self.level_milli -= MILLI;

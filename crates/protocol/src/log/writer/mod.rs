@@ -85,6 +85,9 @@ impl Writer {
     /// Creates a writer and returns it with its initial commands.
     pub fn start(config: WriterConfig, resume: WriterResumeState, now: WriterTime) -> (Self, Vec<LogWriterOutput>) {
         let gate = StartupGate::new(&config, &resume, now);
+
+        // A head that was persisted before a crash may already have been signed. Resume with exactly that head, so
+        // that the log never has two roots for one size.
         let stage = match resume.pending {
             Some(pending) => {
                 let flush = Flush {
@@ -98,6 +101,7 @@ impl Writer {
             }
             None => FlushStage::Idle,
         };
+
         let mut writer = Self {
             lanes: LaneQueues::new(&config.pace, now),
             gate,
@@ -110,6 +114,8 @@ impl Writer {
             outstanding: 0,
             config,
         };
+
+        // Before it signs, a hub asks its peers whether they hold more of its log than its own database does.
         let mut out = Vec::new();
         if writer.gate.is_open() {
             out.push(LogWriterOutput::GateOpened(GateOpenReason::OnlyHub));
@@ -124,6 +130,7 @@ impl Writer {
     pub fn step(&mut self, now: WriterTime, input: LogWriterInput) -> Vec<LogWriterOutput> {
         let mut out = Vec::new();
         let is_append = matches!(input, LogWriterInput::Append { .. });
+
         match input {
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
                 self.append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
@@ -136,17 +143,22 @@ impl Writer {
             LogWriterInput::Failed(step) => self.failed(now, step, &mut out),
             LogWriterInput::PeerHead { hub, view } => self.peer_head(now, hub, view, &mut out),
             LogWriterInput::PeersAsked => {
-                if let Some(opening) = self.gate.peers_asked() {
-                    self.open(now, opening, &mut out);
+                if let Some(reason) = self.gate.peers_asked() {
+                    self.open(now, reason, &mut out);
                 }
             }
             LogWriterInput::Override => self.open(now, GateOpenReason::Override, &mut out),
             LogWriterInput::Convicted => self.halt(&mut out),
             LogWriterInput::Tick => self.tick(now, &mut out),
         }
+
+        // Any event may have queued leaves, opened the gate or finished the previous flush.
         self.start_flush_if_due(now, &mut out);
+
+        // `append` keeps this cache up to date itself, which spares the frequent case a scan.
         if !is_append {
-            self.unanswered_since = self.waiting.values().filter(|w| !w.answered).map(|w| w.since).min();
+            let unanswered = self.waiting.values().filter(|append| !append.answered);
+            self.unanswered_since = unanswered.map(|append| append.since).min();
         }
         out
     }
@@ -229,9 +241,9 @@ impl Writer {
         out.push(command);
     }
 
-    fn open(&mut self, now: WriterTime, opening: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
+    fn open(&mut self, now: WriterTime, reason: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
         if self.gate.open() {
-            out.push(LogWriterOutput::GateOpened(opening));
+            out.push(LogWriterOutput::GateOpened(reason));
             self.begin(now, out);
         }
     }

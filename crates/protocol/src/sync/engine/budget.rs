@@ -35,6 +35,7 @@ impl SyncTokenBucket {
         let elapsed = u32::try_from(now.0.saturating_sub(self.filled.0)).unwrap_or(u32::MAX);
         self.tokens = self.tokens.saturating_add(elapsed.saturating_mul(self.per_s)).min(self.burst);
         self.filled = self.filled.max(now);
+
         let granted = self.tokens > 0;
         self.tokens = self.tokens.saturating_sub(1);
         granted
@@ -57,13 +58,14 @@ impl ForkBackoff {
         if !self.is_due(now) {
             return false;
         }
+
         let doubled = FORK_PAUSE_S.saturating_mul(1 << self.taken.min(32));
         self.next = UnixSeconds(now.0.saturating_add(doubled.min(FORK_PAUSE_S_MAX)));
         self.taken = self.taken.wrapping_add(1);
         true
     }
 
-    /// Toggles with each successful `take`.
+    /// Toggles with each attempt.
     pub(super) fn is_odd_turn(&self) -> bool {
         self.taken % 2 == 1
     }

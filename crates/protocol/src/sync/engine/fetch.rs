@@ -1,57 +1,76 @@
 //! Fetches missing log entries in packages of up to 256, from one peer at a time per log.
 
+use std::sync::Arc;
+
 use super::mirror::ActiveLogFetch;
 use super::{MirrorCommit, ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
 use crate::ids::{HubId, LeafIndex, LogId, TreeSize};
+use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::package::{Package, VerifiedPackage};
 
 impl SyncEngine {
+    /// Verifies a package of log entries that peer `from` sent for a running fetch, and appends it to the mirror of
+    /// `log`.
     pub(super) fn package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
-        let directory = self.directory.clone();
         let end = self.end_of(&log);
+
+        // Only the peer that was asked may send entries.
         let Some(mirror) = self.mirrors.get_mut(&log) else {
             return step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Unsolicited });
         };
         let Some(fetch) = mirror.fetch.as_mut().filter(|fetch| fetch.peer == from) else {
             return step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Unsolicited });
         };
+
+        let checkpoint = fetch.head.clone();
         let verified = Package::decode(bytes)
-            .and_then(|package| package.verify(directory.consortium(), &log, &mirror.frontier, &fetch.under));
-        match verified {
-            // The log was frozen meanwhile; what is still missing is asked for again.
-            Ok(verified) if verified.frontier.size() > end => mirror.fetch = None,
-            Ok(verified) => {
-                let first = LeafIndex(mirror.frontier.size().0);
-                fetch.progress = step.now;
-                fetch.delivered = true;
-                mirror.frontier = verified.frontier.clone();
-                mirror.head = Some(fetch.head.clone());
-                if mirror.frontier.size() == fetch.head.checkpoint.size {
-                    mirror.complete = mirror.head.clone();
-                }
-                let VerifiedPackage { entries, frontier } = verified;
-                let checkpoint = fetch.head.clone();
-                let commit = MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
-                self.fetched_frozen(&log);
-                self.hear(step, &commit);
-                step.out.push(SyncEngineOutput::Commit(Box::new(commit)));
-            }
-            Err(_) => {
-                let head = fetch.head.clone();
-                self.give_up_on(from, log);
-                // Either the peer sent bad data or the log forked. Honest peers may disagree about a frozen log, so do not blame
-                // them.
-                if !self.inquire(step, log, head, from, Some(from)) && !self.is_closed(&log) {
-                    step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Package });
-                }
-                self.start_fetch(step, log);
-            }
+            .and_then(|package| package.verify(self.directory.consortium(), &log, &mirror.frontier, &fetch.under));
+        let Ok(VerifiedPackage { entries, frontier }) = verified else {
+            return self.handle_invalid_package(step, from, log, checkpoint);
+        };
+
+        if frontier.size() > end {
+            // The log was frozen at a smaller size meanwhile. What is still missing is asked for again.
+            mirror.fetch = None;
+            return;
         }
+
+        fetch.progress = step.now;
+        fetch.delivered = true;
+
+        let first = LeafIndex(mirror.frontier.size().0);
+        mirror.advance_to(frontier.clone(), &checkpoint);
+        self.fetched_frozen(&log);
+
+        // Act on any fork evidence in the entries before they are stored, so that a crash cannot lose it.
+        let commit = MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
+        self.hear(step, &commit);
+        step.out.push(SyncEngineOutput::Commit(Box::new(commit)));
+    }
+
+    /// Handles a package that does not lead to `head`: either the peer sent bad data, or the log forked.
+    fn handle_invalid_package(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        log: LogId,
+        head: Arc<SignedCheckpoint>,
+    ) {
+        self.give_up_on(from, log);
+
+        // A fork search decides later whom to blame. Honest peers may disagree about a frozen log.
+        let is_searching = self.inquire(step, log, head, from, Some(from));
+        if !is_searching && !self.is_closed(&log) {
+            step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Package });
+        }
+
+        self.start_fetch(step, log);
     }
 
     pub(super) fn fetch_ended(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(fetch) = mirror.fetch.take_if(|fetch| fetch.peer == from) else { return };
+
         if mirror.reached_target() {
             mirror.target = None;
             if let Some((other, informer)) = mirror.contender.take() {
@@ -71,41 +90,63 @@ impl SyncEngine {
     pub(super) fn start_fetch(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
-        let (None, None, Some(target)) = (&mirror.fetch, &mirror.inquiry, &mirror.target) else { return };
-        let from = mirror.frontier.size();
-        let head = target.checkpoint.size;
-        if head.min(end) <= from {
+        let Some(target) = mirror.target.clone() else { return };
+        if mirror.fetch.is_some() || mirror.inquiry.is_some() {
+            return;
+        }
+
+        let local_size = mirror.frontier.size();
+        if target.checkpoint.size.min(end) <= local_size {
             mirror.target = None;
             return;
         }
-        let origin = self.directory.log(&log).map(|known| known.hub);
-        let has_it = |hub: &HubId| {
-            self.peers.get(hub).and_then(|peer| peer.told.get(&log)).is_some_and(|told| told.size >= head)
+
+        let source = match self.find_peer_with_size(&log, target.checkpoint.size) {
+            Some(peer) => Some((peer, target)),
+            // No connected peer has the whole target, so fetch as much as one of them has.
+            None => self.find_largest_peer_head(&log, local_size),
         };
-        let complete = origin.filter(|hub| has_it(hub)).or_else(|| self.peers.keys().copied().find(|hub| has_it(hub)));
-        // If no connected peer has the whole target, fetch up to the largest verified head that one has.
-        let partial = || {
-            let told = self.peers.iter().filter_map(|(hub, peer)| Some((*hub, peer.told.get(&log)?.head.as_ref()?)));
-            let largest = told.max_by_key(|(_, told)| told.checkpoint.size);
-            largest.filter(|(_, told)| told.checkpoint.size > from).map(|(hub, told)| (hub, told.clone()))
-        };
-        let chosen = complete.map(|hub| (hub, target.clone())).or_else(partial);
-        let Some((peer, under)) = chosen else { return };
-        let fetch = ActiveLogFetch::new(peer, under, step.now);
-        step.out.push(fetch.request(log, from, end));
+        let Some((peer, head)) = source else { return };
+
+        let Some(mirror) = self.mirrors.get_mut(&log) else { return };
+        let fetch = ActiveLogFetch::new(peer, head, step.now);
+        step.out.push(fetch.request(log, local_size, end));
         mirror.fetch = Some(fetch);
         self.busy.insert(log);
     }
 
+    /// Finds a connected peer with at least `size` leaves of `log`, preferring the log's owner.
+    fn find_peer_with_size(&self, log: &LogId, size: TreeSize) -> Option<HubId> {
+        let has_enough = |hub: &HubId| {
+            let report = self.peers.get(hub).and_then(|peer| peer.told.get(log));
+            report.is_some_and(|report| report.size >= size)
+        };
+
+        if let Some(known) = self.directory.log(log)
+            && has_enough(&known.hub)
+        {
+            return Some(known.hub);
+        }
+        self.peers.keys().copied().find(has_enough)
+    }
+
+    /// Finds the largest verified head of `log` that a connected peer reported, if it exceeds `local_size`.
+    fn find_largest_peer_head(&self, log: &LogId, local_size: TreeSize) -> Option<(HubId, Arc<SignedCheckpoint>)> {
+        let heads = self.peers.iter().filter_map(|(hub, peer)| Some((*hub, peer.told.get(log)?.head.as_ref()?)));
+        let (hub, head) = heads.max_by_key(|(_, head)| head.checkpoint.size)?;
+        if head.checkpoint.size > local_size { Some((hub, head.clone())) } else { None }
+    }
+
     pub(super) fn note_peer_size(&mut self, hub: HubId, log: LogId, size: TreeSize) {
-        if let Some(told) = self.peer_log_report(hub, log) {
-            told.size = told.size.max(size);
+        if let Some(report) = self.peer_log_report(hub, log) {
+            report.size = report.size.max(size);
         }
     }
 
     pub(super) fn give_up_on(&mut self, hub: HubId, log: LogId) {
-        if let Some(told) = self.peer_log_report(hub, log) {
-            (told.size, told.head) = (TreeSize(0), None);
+        if let Some(report) = self.peer_log_report(hub, log) {
+            report.size = TreeSize(0);
+            report.head = None;
         }
         if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.fetches_from(hub)) {
             mirror.fetch = None;

@@ -54,6 +54,7 @@ impl ForkSearch {
             // The proof of the first leaf after the shorter history shows whether it is a prefix of the longer one.
             return ForkSearchStep::Ask(LeafIndex(self.held.checkpoint.size.0));
         };
+
         let range = differing.saturating_sub(self.common);
         let index = LeafIndex(self.common + range / 2);
         match (range, &self.path) {
@@ -90,8 +91,8 @@ impl ForkSearch {
         index: LeafIndex,
         other: LeafPath,
     ) -> Option<ForkPoint> {
-        let held = LeafPath::of(&*history.tree(log)?, index, self.held.checkpoint.size).ok()?;
-        let (older, newer) = if self.held_is_older() { (held, other) } else { (other, held) };
+        let local_path = LeafPath::of(&*history.tree(log)?, index, self.held.checkpoint.size).ok()?;
+        let (older, newer) = if self.held_is_older() { (local_path, other) } else { (other, local_path) };
         Some(ForkPoint { index, older, newer })
     }
 

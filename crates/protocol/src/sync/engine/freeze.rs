@@ -26,9 +26,10 @@ pub(super) enum EvidenceOutcome {
 impl SyncEngine {
     /// Restores a freeze from stored evidence after a restart, even if the signing keys have since been retired.
     pub fn resume_frozen(&mut self, share: &EvidenceShare) {
-        let directory = self.directory.clone();
-        let fork = directory.log(&share.log).map(|known| known.verify_evidence(share, self.verifier.as_ref()));
-        if let Some(Ok((fork, _))) = fork.filter(|_| self.is_news(share)) {
+        let Some(known) = self.directory.log(&share.log) else { return };
+        let Ok((fork, _)) = known.verify_evidence(share, self.verifier.as_ref()) else { return };
+
+        if self.is_news(share) {
             self.freeze(share.clone(), fork);
         }
     }
@@ -58,10 +59,12 @@ impl SyncEngine {
             Err(EvidenceError::Keys) => return EvidenceOutcome::AwaitsRoster,
             Err(_) => return EvidenceOutcome::Final,
         };
+
         // Ignore forks signed with retired keys, because a leaked old key could forge them.
         if period.until.is_some_and(|until| until <= step.wall) {
             return EvidenceOutcome::Final;
         }
+
         // Normalise the notes, so that extra signature lines cannot multiply one piece of evidence.
         let [older, newer] = [&fork.older, &fork.newer].map(|note| note.to_note(&period.keys));
         let share = EvidenceShare { older, newer, ..share.clone() };
@@ -85,20 +88,31 @@ impl SyncEngine {
         self.frozen_at(&share.log).is_none_or(|frozen| share.freezes_at() < frozen)
     }
 
+    /// Records that a log has provably forked, and stops mirroring it beyond the size that the evidence gives.
     fn freeze(&mut self, share: EvidenceShare, fork: ProvenFork) {
         let log = share.log;
         let at = share.freezes_at();
+        let is_own_log = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
+
         let origin = fork.older.checkpoint.origin.clone();
         let common = fork.common.map(|common| Checkpoint { origin, size: common.size(), root: common.root() });
-        let before = self.frozen.get(&log);
-        let (telling, searches) = before.map(|frozen| (frozen.telling, frozen.searches)).unwrap_or_default();
-        // If the hub's own log forked, it can no longer record the evidence.
-        let own = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
-        let untold = (!own).then(|| Box::new(share));
-        let [older, newer] = [fork.older, fork.newer].map(Arc::new);
-        let rounds = ForkBackoff::default();
-        self.frozen
-            .insert(log, FrozenLogState { at, common, older, newer, fetches: 0, rounds, searches, untold, telling });
+
+        // The back-offs outlast an earlier freeze, so that repeated forks cannot reset them.
+        let previous = self.frozen.get(&log);
+        let state = FrozenLogState {
+            at,
+            common,
+            older: Arc::new(fork.older),
+            newer: Arc::new(fork.newer),
+            fetches: 0,
+            rounds: ForkBackoff::default(),
+            searches: previous.map(|frozen| frozen.searches).unwrap_or_default(),
+            telling: previous.map(|frozen| frozen.telling).unwrap_or_default(),
+            // If the hub's own log forked, it can no longer record the evidence.
+            untold: if is_own_log { None } else { Some(Box::new(share)) },
+        };
+        self.frozen.insert(log, state);
+
         if let Some(mirror) = self.mirrors.get_mut(&log) {
             mirror.end_at(at);
         }
@@ -111,31 +125,40 @@ impl SyncEngine {
 
     /// Searches frozen logs for an earlier fork point, if none is known or the local copy contradicts the evidence.
     pub(super) fn search_deeper(&mut self, step: &mut StepContext<'_>) {
-        let mut strangers = Vec::new();
+        let mut conflicts = Vec::new();
         for (log, frozen) in &self.frozen {
-            let mirror = self.mirrors.get(log).filter(|mirror| mirror.inquiry.is_none() && !mirror.refused);
-            if mirror.is_some() && frozen.searches.is_due(step.now) {
-                let stranger = frozen.stranger(|size| step.history.root(log, size));
-                strangers.extend(stranger.map(|note| (*log, note.clone())));
+            let Some(mirror) = self.mirrors.get(log) else { continue };
+            if mirror.inquiry.is_some() || mirror.refused || !frozen.searches.is_due(step.now) {
+                continue;
+            }
+            if let Some(checkpoint) = frozen.stranger(|size| step.history.root(log, size)) {
+                conflicts.push((*log, checkpoint.clone()));
             }
         }
-        for (log, stranger) in strangers {
-            self.inquire(step, log, stranger, self.me, None);
+
+        for (log, checkpoint) in conflicts {
+            self.inquire(step, log, checkpoint, self.me, None);
         }
     }
 
-    /// Fetches missing entries of frozen logs up to their frozen size, trying peers in turn.
+    /// Fetches the missing entries of forked logs, up to the size at which each is frozen.
     pub(super) fn fetch_frozen(&mut self, step: &mut StepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
+
         for (log, frozen) in &mut self.frozen {
-            if self.directory.log(log).is_none_or(|known| known.hub == self.me) {
+            let is_foreign_log = self.directory.log(log).is_some_and(|known| known.hub != self.me);
+            if !is_foreign_log {
                 continue;
             }
+
             let mirror = self.mirrors.entry(*log).or_insert_with(Mirror::empty);
-            let from = mirror.frontier.size();
-            if mirror.fetch.is_some() || mirror.inquiry.is_some() || mirror.refused || from >= frozen.at {
+            let local_size = mirror.frontier.size();
+            let is_busy = mirror.fetch.is_some() || mirror.inquiry.is_some();
+            if is_busy || mirror.refused || local_size >= frozen.at {
                 continue;
             }
+
+            // Ask the connected peers in turn. Without any, nothing can be fetched.
             let Some(turn) = frozen.fetches.checked_rem(peers.len()) else { return };
             let Some(peer) = peers.get(turn).copied() else { return };
             // Back off between rounds, because the peer that has the entries may be offline.
@@ -143,9 +166,10 @@ impl SyncEngine {
                 continue;
             }
             frozen.fetches = frozen.fetches.wrapping_add(1);
-            let (note, under) = frozen.reachable();
-            let fetch = ActiveLogFetch::under(peer, note, under, step.now);
-            step.out.push(fetch.request(*log, from, frozen.at));
+
+            let (signed_head, target) = frozen.reachable();
+            let fetch = ActiveLogFetch::under(peer, signed_head, target, step.now);
+            step.out.push(fetch.request(*log, local_size, frozen.at));
             mirror.fetch = Some(fetch);
             self.busy.insert(*log);
         }

@@ -32,6 +32,7 @@ impl FrozenLogState {
         if let Some(common) = &self.common {
             return (self.older.clone(), common.clone());
         }
+
         // If the sizes are equal, alternate, because peers may have either history.
         let same_size = self.older.checkpoint.size == self.newer.checkpoint.size;
         let note = if same_size && !self.rounds.is_odd_turn() { &self.older } else { &self.newer };
@@ -45,6 +46,7 @@ impl FrozenLogState {
         {
             return None;
         }
+
         // Try the newer checkpoint first, because the author of the evidence has at least that history.
         let mut notes = [&self.newer, &self.older];
         if self.searches.is_odd_turn() {

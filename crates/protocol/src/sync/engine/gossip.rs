@@ -45,52 +45,64 @@ impl SyncEngine {
         admitted
     }
 
+    /// Tells gossip whether to forward the announcement `id` from peer `from`, and applies it if it is valid.
     fn take_examined(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
         id: MessageId,
-        examined: Result<VerifiedAnnouncement, AnnouncementError>,
+        result: Result<VerifiedAnnouncement, AnnouncementError>,
     ) {
         let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
-        match examined {
-            Ok(verified) => {
-                // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
-                let log = verified.log;
-                let mirror = self.mirrors.entry(log).or_insert_with(Mirror::empty);
-                if !mirror.bucket.take(step.now) {
-                    return step.out.push(report(GossipVerdict::Ignore));
-                }
-                let size = verified.checkpoint.checkpoint.size;
-                // Newer hubs would blame this one for forwarding bytes that it could not check.
-                let forwards = size > mirror.announced && !verified.has_unchecked_inline();
-                let verdict = if forwards { GossipVerdict::Accept } else { GossipVerdict::Ignore };
-                mirror.announced = mirror.announced.max(size);
-                step.out.push(report(verdict));
-                self.note_peer_size(from, log, size);
-                self.use_announcement(step, from, verified);
-            }
+
+        let verified = match result {
+            Ok(verified) => verified,
             Err(error) if error.is_invalid_for_anybody() => {
                 step.out.push(report(GossipVerdict::Reject));
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
+                return;
             }
-            Err(_) => step.out.push(report(GossipVerdict::Ignore)),
+            // The peer may simply have another roster version.
+            Err(_) => return step.out.push(report(GossipVerdict::Ignore)),
+        };
+
+        // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
+        let mirror = self.mirrors.entry(verified.log).or_insert_with(Mirror::empty);
+        if !mirror.bucket.take(step.now) {
+            return step.out.push(report(GossipVerdict::Ignore));
         }
+
+        // Forward no duplicates, and no bytes that this version could not check: newer hubs would blame it for those.
+        let size = verified.checkpoint.checkpoint.size;
+        let should_forward = size > mirror.announced && !verified.has_unchecked_inline();
+        let verdict = if should_forward { GossipVerdict::Accept } else { GossipVerdict::Ignore };
+        mirror.announced = mirror.announced.max(size);
+        step.out.push(report(verdict));
+
+        self.note_peer_size(from, verified.log, size);
+        self.use_announcement(step, from, verified);
     }
 
+    /// Appends a verified announcement to the local mirror of its log. Fetches first if entries are missing before
+    /// it, and searches for a fork if it contradicts the mirror.
     fn use_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
         let log = announcement.log;
         if self.is_backdated(&log, &announcement.checkpoint) {
             return;
         }
+
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         match mirror.join(announcement) {
             MirrorJoinOutcome::Commit(commit) => {
                 self.hear(step, &commit);
                 step.out.push(SyncEngineOutput::Commit(commit));
+
+                // Announcements that arrived too early may fit now.
                 self.use_queued(step, log);
             }
             MirrorJoinOutcome::Gap(announcement) => {
+                // Keep the announcement until the gap is filled. Any that the full queue drops are covered by the
+                // fetch.
                 mirror.aim_at(&announcement.checkpoint);
                 if mirror.queued.len() >= ANNOUNCEMENTS_QUEUED_MAX {
                     mirror.queued.pop_front();
@@ -99,9 +111,9 @@ impl SyncEngine {
                 self.start_fetch(step, log);
             }
             MirrorJoinOutcome::Known => {}
-            MirrorJoinOutcome::Older(other) => self.weigh(step, from, log, other),
-            MirrorJoinOutcome::Contradiction(other) => {
-                self.inquire(step, log, other, from, None);
+            MirrorJoinOutcome::Older(checkpoint) => self.weigh(step, from, log, checkpoint),
+            MirrorJoinOutcome::Contradiction(checkpoint) => {
+                self.inquire(step, log, checkpoint, from, None);
             }
         }
     }

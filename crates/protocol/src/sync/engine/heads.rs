@@ -21,6 +21,7 @@ impl SyncEngine {
             if known.hub != self.me && self.is_beyond_end(&head.log, head.size) {
                 continue;
             }
+
             match step.history.root(&head.log, head.size) {
                 Some(root) if root == head.root => self.note_peer_size(from, head.log, head.size),
                 // Request exactly the conflicting checkpoint, because a newer one may not be available.
@@ -28,6 +29,7 @@ impl SyncEngine {
                 None => wanted.push(WantedNote { log: head.log, size: None }),
             }
         }
+
         for wanted in wanted.chunks(NOTES_PER_REQUEST_MAX) {
             step.out.push(SyncEngineOutput::AskNotes { peer: from, wanted: wanted.to_vec() });
         }
@@ -36,48 +38,61 @@ impl SyncEngine {
     /// Processes checkpoint notes, stopping at the first invalid one.
     pub(super) fn notes(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
         for (log, note) in notes {
-            if self.note(step, from, log, &note).is_none() {
-                step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Head });
+            if let Err(violation) = self.note(step, from, log, &note) {
+                step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: violation });
                 return;
             }
         }
     }
 
-    /// Processes one note, returning `None` if it is invalid. Skips unknown logs, because the peer may have a newer roster.
-    fn note(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, note: &str) -> Option<()> {
+    /// Verifies a signed checkpoint (a note) of `log` that peer `from` sent, and compares it with the local copy.
+    fn note(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        log: LogId,
+        note: &str,
+    ) -> Result<(), ProtocolViolation> {
+        // Unknown logs and keys are no violation, because the peer may have a newer roster.
         let directory = self.directory.clone();
-        let Some(known) = directory.log(&log) else { return Some(()) };
-        let own = known.hub == self.me;
+        let Some(known) = directory.log(&log) else { return Ok(()) };
         let unverified = match known.parse_note(note) {
             Ok(unverified) => unverified,
-            Err(NoteVerifyError::UnknownKeys) => return Some(()),
-            Err(_) => return None,
+            Err(NoteVerifyError::UnknownKeys) => return Ok(()),
+            Err(_) => return Err(ProtocolViolation::Head),
         };
-        let claimed = unverified.checkpoint.clone();
-        if !own && self.is_beyond_end(&log, claimed.size) {
-            return Some(());
+
+        let is_own_log = known.hub == self.me;
+        let size = unverified.checkpoint.size;
+        if !is_own_log && self.is_beyond_end(&log, size) {
+            return Ok(());
         }
+
         // Skip the signature check for a head that matches the local copy.
-        if !own && step.history.root(&log, claimed.size) == Some(claimed.root) {
-            self.note_peer_size(from, log, claimed.size);
-            return Some(());
+        if !is_own_log && step.history.root(&log, size) == Some(unverified.checkpoint.root) {
+            self.note_peer_size(from, log, size);
+            return Ok(());
         }
-        let head = known.verify_note(unverified, self.verifier.as_ref()).ok()?;
-        self.note_peer_size(from, log, claimed.size);
-        if own {
+
+        let head = known.verify_note(unverified, self.verifier.as_ref()).map_err(|_| ProtocolViolation::Head)?;
+        self.note_peer_size(from, log, size);
+
+        if is_own_log {
+            // The log writer uses it to detect that its database was restored from a backup.
             step.out.push(SyncEngineOutput::OwnHead { from, log, head: Box::new(head) });
         } else {
             self.weigh(step, from, log, Arc::new(head));
         }
-        Some(())
+        Ok(())
     }
 
     /// Whether `head` extends the log using superseded keys, which indicates key theft.
     pub(super) fn is_backdated(&self, log: &LogId, head: &SignedCheckpoint) -> bool {
-        let newest = self.mirrors.get(log).and_then(|mirror| mirror.head.as_ref());
-        let known = newest.filter(|newest| newest.checkpoint.size < head.checkpoint.size).zip(self.directory.log(log));
-        known
-            .is_some_and(|(newest, log)| !LogKeyPeriod::may_extend(log.key_periods(), newest.timestamp, head.timestamp))
+        let Some(newest) = self.mirror_head(log) else { return false };
+        let Some(known) = self.directory.log(log) else { return false };
+
+        let extends_log = newest.checkpoint.size < head.checkpoint.size;
+        extends_log && !LogKeyPeriod::may_extend(known.key_periods(), newest.timestamp, head.timestamp)
     }
 
     /// Compares a verified checkpoint with the local copy. Fetches new entries, or starts a fork search on a mismatch.
@@ -88,19 +103,22 @@ impl SyncEngine {
         log: LogId,
         head: Arc<SignedCheckpoint>,
     ) {
-        match step.history.root(&log, head.checkpoint.size) {
-            Some(root) if root == head.checkpoint.root => {}
-            Some(_) => {
+        if let Some(local_root) = step.history.root(&log, head.checkpoint.size) {
+            if local_root != head.checkpoint.root {
                 self.inquire(step, log, head, informer, None);
             }
-            None if self.is_backdated(&log, &head) => {}
-            None => {
-                self.mirrors.entry(log).or_insert_with(Mirror::empty).aim_at(&head);
-                if let Some(told) = self.peer_log_report(informer, log) {
-                    told.head = Some(head);
-                }
-                self.start_fetch(step, log);
-            }
+            return;
         }
+
+        // The checkpoint is ahead of the local copy. Do not follow it if superseded keys signed it.
+        if self.is_backdated(&log, &head) {
+            return;
+        }
+
+        self.mirrors.entry(log).or_insert_with(Mirror::empty).aim_at(&head);
+        if let Some(report) = self.peer_log_report(informer, log) {
+            report.head = Some(head);
+        }
+        self.start_fetch(step, log);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::fork_search::{ForkSearch, ForkSearchStep, PendingProofRequest};
 use super::{ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
-use crate::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize};
+use crate::ids::{HubId, LeafIndex, LogId, NodeHash};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::evidence::{EvidenceShare, ForkPoint, LeafPath};
 use crate::log::kinds::KindTag;
@@ -19,7 +19,10 @@ use crate::suite::Suite;
 pub const INQUIRY_STALL_S: u64 = 3;
 
 impl SyncEngine {
-    /// Starts a search for the fork point between `other` and the local copy. Returns false if it cannot start yet.
+    /// Starts a binary search for the first leaf in which checkpoint `other` differs from the local copy of `log`.
+    /// Returns false if it cannot start yet.
+    ///
+    /// The peer `informer` is asked first. The peer `accused` is blamed if there turns out to be no fork.
     pub(super) fn inquire(
         &mut self,
         step: &mut StepContext<'_>,
@@ -32,9 +35,9 @@ impl SyncEngine {
         if mirror.inquiry.is_some() {
             return true;
         }
-        let size = other.checkpoint.size;
-        let is_comparable = |held: TreeSize| size <= held || held == mirror.frontier.size();
-        let Some(held) = mirror.complete.clone().filter(|held| is_comparable(held.checkpoint.size)) else {
+
+        let other_size = other.checkpoint.size;
+        let Some(local_head) = mirror.find_comparable_checkpoint(other_size) else {
             // During a fetch there is no complete local checkpoint to compare with, so retry afterwards.
             mirror.contender = Some((other, informer));
             return false;
@@ -42,13 +45,23 @@ impl SyncEngine {
         if !self.may_search(step, &log) {
             return false;
         }
+
+        // A longer history may just extend the local one, so no size is known to differ yet.
+        let is_longer = other_size > local_head.checkpoint.size;
+        let search = ForkSearch {
+            held: local_head,
+            other,
+            common: 0,
+            differing: if is_longer { None } else { Some(other_size.0) },
+            path: None,
+            accused,
+            question: PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) },
+            began: step.now,
+            without: BTreeSet::new(),
+        };
+
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
-        let differing = (size <= held.checkpoint.size).then_some(size.0);
-        let question = PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) };
-        let without = BTreeSet::new();
-        let began = step.now;
-        let inquiry = ForkSearch { held, other, common: 0, differing, path: None, accused, question, began, without };
-        mirror.inquiry = Some(Box::new(inquiry));
+        mirror.inquiry = Some(Box::new(search));
         self.busy.insert(log);
         self.continue_fork_search(step, log);
         true
@@ -63,10 +76,17 @@ impl SyncEngine {
         index: LeafIndex,
         path: Option<LeafPath>,
     ) {
-        let inquiry = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut());
-        let Some(inquiry) = inquiry.filter(|it| it.question.to == from && it.question.index == index) else { return };
-        if !path.is_some_and(|path| inquiry.learn(step.history, &log, index, path)) {
-            inquiry.without.insert(from);
+        let Some(search) = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut()) else { return };
+        if search.question.to != from || search.question.index != index {
+            return;
+        }
+
+        let is_valid = match path {
+            Some(path) => search.learn(step.history, &log, index, path),
+            None => false,
+        };
+        if !is_valid {
+            search.without.insert(from);
         }
         self.continue_fork_search(step, log);
     }
@@ -75,44 +95,54 @@ impl SyncEngine {
     pub(super) fn retry_stalled_searches(&mut self, step: &mut StepContext<'_>) {
         let mut stalled = Vec::new();
         for log in self.busy() {
-            let inquiry = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut());
-            let Some(inquiry) = inquiry else { continue };
-            let PendingProofRequest { to, at, .. } = inquiry.question;
+            let search = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut());
+            let Some(search) = search else { continue };
+
+            let PendingProofRequest { to, at, .. } = search.question;
             if !self.peers.contains_key(&to) || step.now.0.saturating_sub(at.0) >= INQUIRY_STALL_S {
-                inquiry.without.insert(to);
+                search.without.insert(to);
                 stalled.push(log);
-            } else if inquiry.is_over(step.now) {
+            } else if search.is_over(step.now) {
                 stalled.push(log);
             }
         }
+
         for log in stalled {
             self.continue_fork_search(step, log);
         }
     }
 
+    /// Takes the next step in the search for the point at which `log` forked: asks a peer for another inclusion
+    /// proof, or ends the search with its result.
     fn continue_fork_search(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
-        let Some(mut inquiry) = mirror.inquiry.take() else { return };
-        match inquiry.next() {
-            ForkSearchStep::Ask(_) if inquiry.is_over(step.now) => self.prove_fork_locally(step, log, &inquiry),
+        let Some(mut search) = mirror.inquiry.take() else { return };
+
+        match search.next() {
+            ForkSearchStep::Ask(_) if search.is_over(step.now) => self.prove_fork_locally(step, log, &search),
             ForkSearchStep::Ask(index) => {
-                let able = |hub: &HubId| self.peers.contains_key(hub) && !inquiry.without.contains(hub);
-                let last = Some(inquiry.question.to).filter(able);
-                let Some(to) = last.or_else(|| self.peers.keys().copied().find(able)) else {
-                    return self.prove_fork_locally(step, log, &inquiry);
+                // Stay with the same peer for as long as it answers.
+                let mut candidates = std::iter::once(&search.question.to).chain(self.peers.keys());
+                let can_answer = |hub: &&HubId| self.peers.contains_key(hub) && !search.without.contains(hub);
+                let Some(&to) = candidates.find(can_answer) else {
+                    return self.prove_fork_locally(step, log, &search);
                 };
-                inquiry.question = PendingProofRequest { to, at: step.now, index };
-                let size = inquiry.other.checkpoint.size;
-                let root = inquiry.other.checkpoint.root;
+
+                search.question = PendingProofRequest { to, at: step.now, index };
+                let size = search.other.checkpoint.size;
+                let root = search.other.checkpoint.root;
                 step.out.push(SyncEngineOutput::AskPath { peer: to, log, index, size, root });
-                mirror.inquiry = Some(inquiry);
+                mirror.inquiry = Some(search);
             }
-            ForkSearchStep::Found(index, other) => match inquiry.fork_point(step.history, &log, index, other) {
-                Some(fork) => self.accuse(step, log, &inquiry, Vec::new(), Some(fork)),
-                None => self.prove_fork_locally(step, log, &inquiry),
+            ForkSearchStep::Found(index, other) => match search.fork_point(step.history, &log, index, other) {
+                Some(fork) => self.accuse(step, log, &search, Vec::new(), Some(fork)),
+                None => self.prove_fork_locally(step, log, &search),
             },
             ForkSearchStep::NoFork => {
-                if let Some(peer) = inquiry.accused.filter(|peer| !inquiry.without.contains(peer)) {
+                // No fork explains the invalid package that began the search, so its sender is at fault.
+                if let Some(peer) = search.accused
+                    && !search.without.contains(&peer)
+                {
                     step.out.push(SyncEngineOutput::Misbehaviour { peer, what: ProtocolViolation::Package });
                 }
                 self.start_fetch(step, log);
@@ -121,33 +151,38 @@ impl SyncEngine {
     }
 
     /// Tries to prove the fork from local data alone, which is possible if the other history is not longer.
-    fn prove_fork_locally(&mut self, step: &mut StepContext<'_>, log: LogId, inquiry: &ForkSearch) {
-        let from = inquiry.other.checkpoint.size;
-        let to = inquiry.held.checkpoint.size;
+    fn prove_fork_locally(&mut self, step: &mut StepContext<'_>, log: LogId, search: &ForkSearch) {
+        let from = search.other.checkpoint.size;
+        let to = search.held.checkpoint.size;
         let transcript = match from == to {
             true => Some(Vec::new()),
             false => step.history.tree(&log).and_then(|tree| prove_explicit_consistency(&*tree, from, to).ok()),
         };
         match transcript {
-            Some(transcript) => self.accuse(step, log, inquiry, transcript, None),
+            Some(transcript) => self.accuse(step, log, search, transcript, None),
             None => self.start_fetch(step, log),
         }
     }
 
+    /// Builds evidence from a finished fork search, and freezes the log if that evidence is new and valid.
     fn accuse(
         &mut self,
         step: &mut StepContext<'_>,
         log: LogId,
-        inquiry: &ForkSearch,
+        search: &ForkSearch,
         transcript: Vec<NodeHash>,
         fork: Option<ForkPoint>,
     ) {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return };
-        let note = |signed: &SignedCheckpoint| Some(signed.to_note(known.keys_at(signed.timestamp)?));
-        let ForkSearch { held, other, .. } = inquiry;
-        let (older, newer) = if inquiry.held_is_older() { (held, other) } else { (other, held) };
-        let (Some(older), Some(newer)) = (note(older), note(newer)) else { return };
+
+        let (older, newer) =
+            if search.held_is_older() { (&search.held, &search.other) } else { (&search.other, &search.held) };
+        let Some(older_keys) = known.keys_at(older.timestamp) else { return };
+        let Some(newer_keys) = known.keys_at(newer.timestamp) else { return };
+        let older = older.to_note(older_keys);
+        let newer = newer.to_note(newer_keys);
+
         let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
         if self.is_news(&share) {
             self.judge(step, &share);

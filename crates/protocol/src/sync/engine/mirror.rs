@@ -112,42 +112,65 @@ impl Mirror {
 
     /// Appends an announcement's entries if they continue the mirror.
     pub(super) fn join(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
-        let size = self.frontier.size();
+        let local_size = self.frontier.size();
         let first = announcement.frontier.size();
         let end = announcement.checkpoint.checkpoint.size;
-        if first > size {
+        if first > local_size {
             return MirrorJoinOutcome::Gap(Box::new(announcement));
         }
-        if end < size {
+        if end < local_size {
             return MirrorJoinOutcome::Older(announcement.checkpoint);
         }
+
         // Overlapping leaves must produce the same frontier. Otherwise the log has forked.
-        let overlap = usize::try_from(size.0 - first.0).unwrap_or(usize::MAX);
-        let mut at = announcement.frontier.clone();
+        let overlap = usize::try_from(local_size.0 - first.0).unwrap_or(usize::MAX);
+        let mut replayed = announcement.frontier.clone();
         for entry in announcement.entries.iter().take(overlap) {
-            at.append(entry.leaf_hash());
+            replayed.append(entry.leaf_hash());
         }
-        if at != self.frontier {
+        if replayed != self.frontier {
             return MirrorJoinOutcome::Contradiction(announcement.checkpoint);
         }
-        if end == size {
+        if end == local_size {
             return MirrorJoinOutcome::Known;
         }
+
+        // Only the entries beyond the local copy are new.
         let mut entries = announcement.entries;
         entries.drain(..overlap);
         self.frontier = announcement.after;
         self.head = Some(announcement.checkpoint.clone());
         self.complete = self.head.clone();
-        let inline = announcement.inline.into_iter().filter(|envelope| envelope.index.0 >= size.0).collect();
+
+        let inline = announcement.inline.into_iter().filter(|envelope| envelope.index.0 >= local_size.0).collect();
         let VerifiedAnnouncement { log, checkpoint, .. } = announcement;
         let frontier = self.frontier.clone();
-        let commit = MirrorCommit { log, first: LeafIndex(size.0), entries, frontier, checkpoint, inline };
+        let commit = MirrorCommit { log, first: LeafIndex(local_size.0), entries, frontier, checkpoint, inline };
         MirrorJoinOutcome::Commit(Box::new(commit))
+    }
+
+    /// Moves the mirror on to `frontier`, which was verified to be consistent with `head`.
+    pub(super) fn advance_to(&mut self, frontier: Frontier, head: &Arc<SignedCheckpoint>) {
+        self.frontier = frontier;
+        self.head = Some(head.clone());
+        if self.frontier.size() == head.checkpoint.size {
+            self.complete = Some(head.clone());
+        }
+    }
+
+    /// The newest fully stored checkpoint, if it has at least `other_size` leaves or covers the whole mirror.
+    pub(super) fn find_comparable_checkpoint(&self, other_size: TreeSize) -> Option<Arc<SignedCheckpoint>> {
+        let complete = self.complete.as_ref()?;
+        let size = complete.checkpoint.size;
+        if other_size <= size || size == self.frontier.size() { Some(complete.clone()) } else { None }
     }
 
     /// Cancels all work in progress.
     pub(super) fn stop(&mut self) {
-        (self.fetch, self.target, self.inquiry, self.contender) = (None, None, None, None);
+        self.fetch = None;
+        self.target = None;
+        self.inquiry = None;
+        self.contender = None;
         self.queued.clear();
     }
 
@@ -155,7 +178,9 @@ impl Mirror {
     pub(super) fn end_at(&mut self, end: TreeSize) {
         self.queued.clear();
         if self.frontier.size() >= end {
-            (self.fetch, self.target, self.contender) = (None, None, None);
+            self.fetch = None;
+            self.target = None;
+            self.contender = None;
         }
     }
 

@@ -60,7 +60,7 @@ pub struct SyncEngine {
     directory: Arc<LogDirectory>,
     /// An `IndexMap` gives fast look-ups and a deterministic iteration order.
     mirrors: IndexMap<LogId, Mirror>,
-    /// Logs with work in progress; see [`SyncEngine::busy`].
+    /// Logs with a running fetch, a fork search or pending evidence.
     busy: BTreeSet<LogId>,
     frozen: BTreeMap<LogId, FrozenLogState>,
     peers: BTreeMap<HubId, SyncPeerState>,
@@ -113,7 +113,9 @@ impl SyncEngine {
         Self { me, verifier, directory, mirrors, busy, frozen, peers, clock: SteadyClock::default() }
     }
 
-    /// Processes one input. `history` must reflect all earlier outputs.
+    /// Processes one peer message or timer tick, and returns the commands that the caller must carry out in order.
+    ///
+    /// `history` must reflect all earlier outputs.
     pub fn step(
         &mut self,
         now: UnixSeconds,
@@ -121,10 +123,13 @@ impl SyncEngine {
         history: &dyn StoredLogTrees,
     ) -> Vec<SyncEngineOutput> {
         let mut step = StepContext { now: self.clock.read(now), wall: now, history, out: Vec::new() };
+
         match input {
             SyncEngineInput::Directory(directory) => {
                 self.directory = directory;
-                self.judge_all_waiting(&mut step, true);
+                // The new roster may list the logs and keys that pending fork evidence needs.
+                self.unblock_pending_evidence();
+                self.judge_all_waiting(&mut step);
             }
             SyncEngineInput::PeerUp(hub) => {
                 self.peers.insert(hub, SyncPeerState { heads_asked: step.now, told: IndexMap::default() });
@@ -140,6 +145,7 @@ impl SyncEngine {
             SyncEngineInput::FetchEnded { from, log } => self.fetch_ended(&mut step, from, log),
             SyncEngineInput::Tick => self.tick(&mut step),
         }
+
         step.out
     }
 
@@ -185,14 +191,16 @@ impl SyncEngine {
                 step.out.push(SyncEngineOutput::AskHeads(*hub));
             }
         }
+
         for log in self.busy() {
             if let Some(peer) = self.mirrors.get(&log).and_then(|mirror| mirror.stalled(now)) {
                 self.give_up_on(peer, log);
                 self.start_fetch(step, log);
             }
         }
+
         self.retry_stalled_searches(step);
-        self.judge_all_waiting(step, false);
+        self.judge_all_waiting(step);
         self.search_deeper(step);
         self.fetch_frozen(step);
         self.testify(step);
@@ -211,7 +219,7 @@ impl SyncEngine {
     }
 
     fn neighbour_may(&mut self, from: HubId, log: LogId, now: UnixSeconds) -> bool {
-        self.peer_log_report(from, log).is_some_and(|told| told.budget.take(now))
+        self.peer_log_report(from, log).is_some_and(|report| report.budget.take(now))
     }
 
     fn peer_log_report(&mut self, hub: HubId, log: LogId) -> Option<&mut PeerLogReport> {

@@ -110,7 +110,8 @@ fn public_shares_round_trip_under_their_own_kind_only() {
             let decoded = PublicShare::decode(&leaf(kind, binding), &log, &bytes);
             match kind == share.leaf_kind() {
                 true => assert_eq!(decoded, Ok(share.clone())),
-                false => assert!(decoded.is_err(), "{share:?} as {kind}"),
+                false if !kind.opening_is_public() => assert_eq!(decoded, Err(ShareError::NotPublic(kind))),
+                false => assert!(matches!(decoded, Err(ShareError::Codec(..))), "{share:?} as {kind}"),
             }
         }
     }

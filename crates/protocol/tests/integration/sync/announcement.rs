@@ -214,7 +214,10 @@ fn a_header_of_a_later_version_is_no_fault_with_or_without_its_envelope() {
     let digest = cresset_protocol::envelope::header_digest_of_wire(&wire, &CONSORTIUM, &log(1)).unwrap();
     entry.leaf.binding = Binding(digest.0);
     entry.header = Some(wire.clone());
-    assert!(EnvelopeHeader::from_wire(&wire, &CONSORTIUM, &log(1)).is_err());
+    assert!(matches!(
+        EnvelopeHeader::from_wire(&wire, &CONSORTIUM, &log(1)),
+        Err(HeaderError::Codec(codec::CodecError::Shape(_)))
+    ));
     let mut announcement = before().flush(vec![entry]);
     assert_eq!(verify(&announcement), Ok(()));
     announcement.inline[0].bytes = vec![0; INLINE_ENVELOPE_BYTES_MAX + 1];
