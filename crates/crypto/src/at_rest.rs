@@ -95,6 +95,7 @@ fn encrypt(key: &[u8; 32], label: Domain, context: &[u8], plaintext: &[u8]) -> R
     let mut out = Vec::with_capacity(AT_REST_OVERHEAD + plaintext.len());
     out.extend_from_slice(&nonce);
     out.extend_from_slice(plaintext);
+
     let body = out.get_mut(NONCE_BYTES..).unwrap_or_default();
     let tag = cipher(key)?
         .seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(label.message(&[context])), body)
@@ -106,6 +107,7 @@ fn encrypt(key: &[u8; 32], label: Domain, context: &[u8], plaintext: &[u8]) -> R
 fn decrypt(key: &[u8; 32], label: Domain, context: &[u8], stored: &[u8]) -> Result<Zeroizing<Vec<u8>>, AtRestError> {
     let (nonce, rest) = stored.split_first_chunk::<NONCE_BYTES>().ok_or(AtRestError::Open)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(AtRestError::Open)?;
+
     let mut out = Zeroizing::new(vec![0; ciphertext.len()]);
     let nonce = Nonce::assume_unique_for_key(*nonce);
     let aad = Aad::from(label.message(&[context]));

@@ -29,6 +29,9 @@ pub fn encrypt_group_document(
     sealed_at: UnixSeconds,
 ) -> Result<GroupEntry, GroupError> {
     let key = random_secret::<KEY_BYTES>()?;
+
+    // Each recipient gets a stanza (an encrypted key). Non-members get zeros, so the stanzas do not reveal the
+    // members.
     let excluded = [0u8; KEY_BYTES];
     let mut stanzas = Vec::new();
     for plan in plan_stanzas(body, document, sealed_at)? {
@@ -36,11 +39,14 @@ pub fn encrypt_group_document(
         let secret = if plan.entitled { key.as_slice() } else { &excluded };
         stanzas.push(hpke_seal(&plan.key, &info, &[], secret)?);
     }
+
+    // The key encrypts nothing else, so a zero nonce is safe.
     let mut ciphertext = document.to_padded()?;
     let aad = Aad::from(document_aad(consortium, &document.id, document.version));
     cipher(key.as_slice())?
         .seal_in_place_append_tag(zero_nonce(), aad, &mut ciphertext)
         .map_err(|_| GroupError::Encrypt)?;
+
     let stanzas = stanzas.iter().map(Vec::as_slice).collect();
     let sealed = SealedDocument { sealed_at, stanzas, ciphertext: &ciphertext }.to_bytes()?;
     Ok(GroupEntry { id: document.id, version: document.version, commitment: document.commitment(), document: sealed })
@@ -64,6 +70,7 @@ pub fn open_group_document(
     if key.iter().all(|byte| *byte == 0) {
         return Ok(None);
     }
+
     let mut plaintext = Zeroizing::new(sealed.ciphertext.to_vec());
     let aad = Aad::from(document_aad(consortium, &entry.id, entry.version));
     let opened =

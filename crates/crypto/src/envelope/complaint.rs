@@ -37,13 +37,14 @@ pub fn examine<R: Read + Seek>(
 ) -> Result<ComplaintFinding<R>, OpenError> {
     let start = body.stream_position()?;
     let received = CheckedEnvelope::check(header, leaf, &mut body)?;
+
     // Read the whole payload, because the defect may be in the last segment.
     match received.open(revealed).and_then(|opened| opened.payload.check()) {
         Ok(()) => {
+            // The check consumed the payload, so open the envelope again for the caller.
             body.seek(SeekFrom::Start(start))?;
-            CheckedEnvelope::check(header, leaf, body)?
-                .open(revealed)
-                .map(|opened| ComplaintFinding::InOrder(Box::new(opened)))
+            let opened = CheckedEnvelope::check(header, leaf, body)?.open(revealed)?;
+            Ok(ComplaintFinding::InOrder(Box::new(opened)))
         }
         Err(OpenError::KeyCommitment) => Ok(ComplaintFinding::NoEvidence),
         Err(OpenError::Decrypt) => Ok(ComplaintFinding::Undecryptable),

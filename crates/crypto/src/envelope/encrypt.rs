@@ -95,8 +95,11 @@ pub fn encrypt_grant(
 ) -> Result<EnvelopeHeader, EncryptError> {
     let stanzas = stanza_terms(roster, recipients.len())?;
     check_order(recipients)?;
+
     let serial = audience.serial();
     let addressing = Addressing::Grant { audience: *audience.id(), serial, stanzas };
+
+    // Recipients refuse a grant that has a payload, or whose record contradicts its header.
     let share: KeyGrantShare = codec::decode(&draft.opening.share, KeyGrantShare::BYTES_MAX)?;
     let members = recipients.iter().filter(|recipient| recipient.member).map(|recipient| recipient.hub);
     if draft.payload.payload_bytes() != 0 {
@@ -105,8 +108,9 @@ pub fn encrypt_grant(
     if !grant_share_fits(&share, &addressing, Suite::Hybrid2026.code()) || !share.members.iter().copied().eq(members) {
         return Err(EncryptError::GrantShare);
     }
-    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |terms| {
-        let context = |recipient: &Recipient<'_>| grant_context(terms, &stanzas, serial, &recipient.hub);
+
+    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |params| {
+        let context = |recipient: &Recipient<'_>| grant_context(params, &stanzas, serial, &recipient.hub);
         padded_stanzas(recipients, audience.secret_bytes(), context)
     })
 }
@@ -126,19 +130,39 @@ pub fn encrypt_direct(
         DirectRecipients::Named(keys) => keys.len(),
     };
     let stanzas = stanza_terms(roster, count)?;
+
     let key = random_secret::<STANZA_KEY_BYTES>()?;
-    encrypt(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, body, |terms| match recipients {
-        DirectRecipients::Padded(hubs) => {
-            check_order(hubs)?;
-            padded_stanzas(hubs, &key, |recipient| direct_context(terms, &stanzas, recipient.key))
-        }
-        DirectRecipients::Named(keys) => {
-            let stanza = |recipient| Ok(encrypt_stanza(recipient, &direct_context(terms, &stanzas, recipient), &key)?);
-            keys.iter().map(stanza).collect()
-        }
+    encrypt(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, body, |params| {
+        encrypt_direct_stanzas(recipients, params, &stanzas, &key)
     })
 }
 
+/// Encrypts the single-use `key` of a direct envelope to each recipient.
+fn encrypt_direct_stanzas(
+    recipients: DirectRecipients<'_>,
+    params: &HeaderParams,
+    stanza_params: &StanzaParams,
+    key: &[u8; STANZA_KEY_BYTES],
+) -> Result<Vec<Stanza>, EncryptError> {
+    match recipients {
+        DirectRecipients::Padded(hubs) => {
+            check_order(hubs)?;
+            padded_stanzas(hubs, key, |recipient| direct_context(params, stanza_params, recipient.key))
+        }
+        DirectRecipients::Named(public_keys) => {
+            let mut stanzas = Vec::new();
+            for public_key in public_keys {
+                let context = direct_context(params, stanza_params, public_key);
+                stanzas.push(encrypt_stanza(public_key, &context, key)?);
+            }
+            Ok(stanzas)
+        }
+    }
+}
+
+/// Encrypts `draft` under a key derived from `key`, writes the envelope body, and returns the header.
+///
+/// The body holds the stanzas (per-recipient encrypted keys) from `make_stanzas`, and then the encrypted segments.
 pub(super) fn encrypt(
     draft: &EnvelopeDraft<'_>,
     addressing: Addressing,
@@ -147,9 +171,10 @@ pub(super) fn encrypt(
     body: &mut dyn Write,
     make_stanzas: impl FnOnce(&HeaderParams) -> Result<Vec<Stanza>, EncryptError>,
 ) -> Result<EnvelopeHeader, EncryptError> {
+    // The first pass only hashes the content, because the salt depends on it.
     let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
-    let content = plaintext.write(&mut |_| Ok(()))?;
-    let terms = HeaderParams {
+    let content_digest = plaintext.write(&mut |_| Ok(()))?;
+    let params = HeaderParams {
         consortium: *draft.consortium,
         log: *draft.log,
         suite: Suite::Hybrid2026.code(),
@@ -157,46 +182,54 @@ pub(super) fn encrypt(
         addressing,
         // The salt also covers the key and content, so different contents get different keys even if the random generator repeats
         // (as in a virtual machine restored from a snapshot).
-        salt: domain::SALT.digest(&[random, key, content.as_ref()]),
+        salt: domain::SALT.digest(&[random, key, content_digest.as_ref()]),
         padded_bytes: plaintext.padded_bytes(),
     };
-    let prefix = terms.prefix();
-    let keys = ObjectKey::derive(key, &terms.salt, &prefix)?.envelope_keys()?;
-    let layout = terms.layout();
+
+    let prefix = params.prefix();
+    let keys = ObjectKey::derive(key, &params.salt, &prefix)?.envelope_keys()?;
+    let layout = params.layout();
     let mut cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
+
     let mut digester = layout.digester();
     // Hash only after a successful write, so that no header is produced for an incomplete body.
     let mut write = |piece: &[u8]| body.write_all(piece).map(|()| digester.update(piece));
-    for stanza in make_stanzas(&terms)? {
+    for stanza in make_stanzas(&params)? {
         write(stanza.as_bytes())?;
     }
+
+    // The second pass encrypts all segments but the last, and must see the same content as the first.
     let mut write_segment = |segment: &mut [u8]| {
         cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
         write(segment)
     };
     // A single-segment plaintext is still buffered and needs no second pass.
-    if layout.segments() > 1 && plaintext.write(&mut write_segment)?.as_ref() != content.as_ref() {
+    if layout.segments() > 1 && plaintext.write(&mut write_segment)?.as_ref() != content_digest.as_ref() {
         return Err(EncryptError::Payload);
     }
-    let mut last = plaintext.into_last_segment();
-    write_segment(&mut last)?;
+
+    let mut last_segment = plaintext.into_last_segment();
+    write_segment(&mut last_segment)?;
     // The buffer now holds only ciphertext. Skip zeroizing, which is a large part of the cost of a small envelope.
-    drop(mem::take(&mut *last));
+    drop(mem::take(&mut *last_segment));
+
     let root = digester.finish()?.root();
-    Ok(terms.complete(keys.commitment, root)?)
+    Ok(params.complete(keys.commitment, root)?)
 }
 
+/// Encrypts `key` to the audience's members and zeros to all other hubs, so that the stanzas hide the audience.
 fn padded_stanzas(
     recipients: &[Recipient<'_>],
     key: &[u8; STANZA_KEY_BYTES],
     context: impl Fn(&Recipient<'_>) -> Vec<u8>,
 ) -> Result<Vec<Stanza>, EncryptError> {
-    let outside = [0; STANZA_KEY_BYTES];
-    let stanza = |recipient: &Recipient<'_>| {
-        let secret = if recipient.member { key } else { &outside };
-        Ok(encrypt_stanza(recipient.key, &context(recipient), secret)?)
-    };
-    recipients.iter().map(stanza).collect()
+    let zeros = [0; STANZA_KEY_BYTES];
+    let mut stanzas = Vec::new();
+    for recipient in recipients {
+        let secret = if recipient.member { key } else { &zeros };
+        stanzas.push(encrypt_stanza(recipient.key, &context(recipient), secret)?);
+    }
+    Ok(stanzas)
 }
 
 fn check_order(recipients: &[Recipient<'_>]) -> Result<(), EncryptError> {

@@ -4,8 +4,8 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
-    Addressing, EnvelopeHeader, KeyGrantShare, LayoutError, STANZA_BYTES, SegmentDigests, Stanza, StanzaParams,
-    direct_context, grant_context, parse_front, stanza_position,
+    Addressing, BodyDigester, EnvelopeHeader, KeyGrantShare, LayoutError, STANZA_BYTES, SegmentDigests, Stanza,
+    StanzaParams, direct_context, grant_context, parse_front, stanza_position,
 };
 use cresset_protocol::ids::HubId;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
@@ -67,7 +67,9 @@ pub fn open_for_audience<R: Read + Seek>(
     }
 }
 
-/// Opens a grant: `hubs` are the active hubs, in ascending id, of the roster version that the header names.
+/// Opens a key grant, the envelope that delivers a new audience key, with the key pair of hub `me`.
+///
+/// `hubs` are the active hubs, in ascending id, of the roster version that the header names.
 ///
 /// # Errors
 /// [`OpenError::NotAddressed`] for a hub outside the audience; other variants if the grant is invalid.
@@ -79,29 +81,36 @@ pub fn open_grant<R: Read + Seek>(
     me: &HubId,
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedGrant, OpenError> {
-    let received = CheckedEnvelope::check(header, leaf, body)?;
-    let terms = header.terms();
-    let Addressing::Grant { audience: id, serial, stanzas } = terms.addressing else {
+    let envelope = CheckedEnvelope::check(header, leaf, body)?;
+    let params = header.terms();
+    let Addressing::Grant { audience: audience_id, serial, stanzas } = params.addressing else {
         return Err(OpenError::Kind(header.kind()));
     };
     if leaf.kind != LeafKind::KeyGrant {
         return Err(OpenError::LeafKind(leaf.kind));
     }
-    let stanza = received.stanza_of(hubs, me, &stanzas)?;
-    let key = decrypt_own_stanza(pair, &grant_context(terms, &stanzas, serial, me), &stanza)?;
-    let audience = AudienceKey::from_key(key, &terms.consortium, &terms.log, serial)?;
-    if *audience.id() != id {
+
+    // Decrypt this hub's copy of the key. The audience id is derived from the key, so comparing it with the header
+    // detects an origin that gives different keys to different members.
+    let stanza = envelope.stanza_of(hubs, me, &stanzas)?;
+    let key = decrypt_own_stanza(pair, &grant_context(params, &stanzas, serial, me), &stanza)?;
+    let audience = AudienceKey::from_key(key, &params.consortium, &params.log, serial)?;
+    if *audience.id() != audience_id {
         return Err(OpenError::GrantedKey);
     }
-    let opened = received.open(&audience.object_key(header)?)?;
+
+    let opened = envelope.open(&audience.object_key(header)?)?;
     if !opened.payload.is_empty() {
         return Err(OpenError::GrantPayload);
     }
+
+    // The encrypted record must agree with the public header, and list this hub as a member.
     let share: KeyGrantShare =
         codec::decode(&opened.opening.share, KeyGrantShare::BYTES_MAX).map_err(|_| OpenError::GrantShare)?;
-    if !grant_share_fits(&share, &terms.addressing, terms.suite) || !share.members.contains(me) {
+    if !grant_share_fits(&share, &params.addressing, params.suite) || !share.members.contains(me) {
         return Err(OpenError::GrantShare);
     }
+
     Ok(OpenedGrant { audience, share, opening: opened.opening })
 }
 
@@ -147,9 +156,12 @@ pub(super) struct CheckedEnvelope<'a, R> {
 }
 
 impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
+    /// Runs the checks that need no key: `leaf` must bind `header`, and `body` must have the length and digests
+    /// that `header` states.
     pub(super) fn check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
         header.suite()?;
         header.check_bound_by(leaf)?;
+
         let layout = header.terms().layout();
         let start = body.stream_position()?;
         let len = body.seek(SeekFrom::End(0))?.saturating_sub(start);
@@ -158,20 +170,18 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
             return Err(LayoutError::Length { len, expected }.into());
         }
         body.seek(SeekFrom::Start(start))?;
+
+        // Hash the whole body, but keep in memory only what is needed to begin decrypting.
         let mut digester = layout.digester();
-        let first_segment = layout.piece(layout.first_segment()).unwrap_or_default();
-        let mut read = |bytes: u64| -> io::Result<Vec<u8>> {
-            let mut part = vec![0; bytes as usize];
-            body.read_exact(&mut part)?;
-            digester.update(&part);
-            Ok(part)
-        };
-        let stanza_block = read(first_segment.start)?;
-        let first = read(first_segment.end - first_segment.start)?;
-        io::copy(&mut body.by_ref().take(expected - first_segment.end), &mut digester)?;
+        let first_range = layout.piece(layout.first_segment()).unwrap_or_default();
+        let stanza_block = read_and_digest(&mut body, first_range.start, &mut digester)?;
+        let first_segment = read_and_digest(&mut body, first_range.end - first_range.start, &mut digester)?;
+        io::copy(&mut body.by_ref().take(expected - first_range.end), &mut digester)?;
         let digests = header.check_digested(digester)?;
-        body.seek(SeekFrom::Start(start + first_segment.end))?;
-        Ok(Self { header, leaf, stanza_block, first_segment: first, body, digests })
+
+        // The later segments are read again when they are decrypted.
+        body.seek(SeekFrom::Start(start + first_range.end))?;
+        Ok(Self { header, leaf, stanza_block, first_segment, body, digests })
     }
 
     /// Decrypts the first segment and checks the record against the leaf's commitment.
@@ -180,38 +190,42 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
         if !keys.fit(self.header) {
             return Err(OpenError::KeyCommitment);
         }
-        let terms = self.header.terms();
-        let layout = terms.layout();
+
+        let params = self.header.terms();
+        let layout = params.layout();
         let mut cipher =
             SegmentCipher::new(&keys.key, self.header.prefix(), layout.segments()).ok_or(OpenError::Decrypt)?;
         let mut segment = Zeroizing::new(self.first_segment);
-        let text = cipher.decrypt(&mut segment).ok_or(OpenError::Decrypt)?;
-        let (opening, payload) = parse_front(text, terms.padded_bytes)?;
+        let plaintext = cipher.decrypt(&mut segment).ok_or(OpenError::Decrypt)?;
+        let (opening, payload) = parse_front(plaintext, params.padded_bytes)?;
+
         let piece = layout.first_segment() + 1;
         let later = LaterSegments { body: self.body, layout, digests: self.digests, piece, cipher };
         let payload = PayloadReader::new(later, segment, payload)?;
-        opening.check(&terms.consortium, &terms.log, self.leaf).map_err(|_| OpenError::Commitment)?;
+
+        opening.check(&params.consortium, &params.log, self.leaf).map_err(|_| OpenError::Commitment)?;
         Ok(OpenedEnvelope { opening, payload })
     }
 
     fn direct_object_key(&self, choice: StanzaChoice<'_>, pair: &EncryptionKeyPair) -> Result<ObjectKey, OpenError> {
-        let terms = self.header.terms();
-        let Addressing::Direct { stanzas } = terms.addressing else {
+        let params = self.header.terms();
+        let Addressing::Direct { stanzas } = params.addressing else {
             return Err(OpenError::Kind(self.header.kind()));
         };
-        let context = direct_context(terms, &stanzas, pair.public());
+
+        let context = direct_context(params, &stanzas, pair.public());
         let key = match choice {
             StanzaChoice::Roster { hubs, me } => {
                 decrypt_own_stanza(pair, &context, &self.stanza_of(hubs, me, &stanzas)?)?
             }
             StanzaChoice::Search => self.search(pair, &context)?,
         };
-        Ok(ObjectKey::derive(&key, &terms.salt, &self.header.prefix())?)
+        Ok(ObjectKey::derive(&key, &params.salt, &self.header.prefix())?)
     }
 
-    fn stanza_of(&self, hubs: &[HubId], me: &HubId, terms: &StanzaParams) -> Result<Stanza, OpenError> {
-        if hubs.len() != usize::from(terms.count) {
-            return Err(OpenError::StanzaCount { found: terms.count, hubs: hubs.len() });
+    fn stanza_of(&self, hubs: &[HubId], me: &HubId, params: &StanzaParams) -> Result<Stanza, OpenError> {
+        if hubs.len() != usize::from(params.count) {
+            return Err(OpenError::StanzaCount { found: params.count, hubs: hubs.len() });
         }
         let position = stanza_position(hubs, me).ok_or(OpenError::NotAddressed)?;
         let stanza = self.stanza_block.chunks_exact(STANZA_BYTES).nth(position).ok_or(OpenError::Stanza)?;
@@ -224,6 +238,14 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
         let mut opened = stanzas.filter_map(|stanza| decrypt_own_stanza(pair, context, &stanza).ok());
         opened.next().ok_or(OpenError::NotAddressed)
     }
+}
+
+/// Reads the next `len` bytes of `body`, and adds them to `digester`.
+fn read_and_digest(body: &mut dyn Read, len: u64, digester: &mut BodyDigester) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; len as usize];
+    body.read_exact(&mut bytes)?;
+    digester.update(&bytes);
+    Ok(bytes)
 }
 
 /// Decrypts this hub's stanza. An all-zero key means that the hub is not a recipient, not that the envelope is invalid.

@@ -59,29 +59,33 @@ impl<'a> Plaintext<'a> {
         self.front.padded_bytes
     }
 
-    /// Passes all segments to `take`, except the last (see [`Self::into_last_segment`]). Returns the digest of the content.
-    pub(super) fn write(&mut self, take: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
+    /// Passes all segments to `on_segment`, except the last (see [`Self::into_last_segment`]). Returns the digest of the content.
+    pub(super) fn write(&mut self, on_segment: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
         let PlaintextPrefix { length, content, padded_bytes } = &self.front;
-        let mut segments = SegmentWriter {
+        let mut writer = SegmentWriter {
             segment: &mut self.segment,
             filled: 0,
             // The length prefix is not hashed.
             digested: length.len(),
             digest: Context::new(&SHA256),
             room: *padded_bytes,
-            take,
+            take: on_segment,
         };
-        segments.write_all(length)?;
-        segments.write_all(content)?;
-        let padding = segments.room.checked_sub(self.payload_bytes);
-        self.payload.write_to(&mut segments)?;
-        if Some(segments.room) != padding {
+        writer.write_all(length)?;
+        writer.write_all(content)?;
+
+        // If the payload writes as many bytes as it declared, exactly the padding remains.
+        let padding = writer.room.checked_sub(self.payload_bytes);
+        self.payload.write_to(&mut writer)?;
+        if Some(writer.room) != padding {
             return Err(EncryptError::Payload);
         }
-        segments.digest_filled();
-        let digest = segments.digest.clone().finish();
-        io::copy(&mut io::repeat(0).take(segments.room), &mut segments)?;
-        self.filled = segments.filled;
+
+        // The digest does not cover the padding.
+        writer.digest_filled();
+        let digest = writer.digest.clone().finish();
+        io::copy(&mut io::repeat(0).take(writer.room), &mut writer)?;
+        self.filled = writer.filled;
         Ok(digest)
     }
 
@@ -115,17 +119,20 @@ impl Write for SegmentWriter<'_, '_> {
         // Poison `room` until the write succeeds, so that an error is detected even if the payload ignores it.
         let room = mem::replace(&mut self.room, u64::MAX).checked_sub(bytes.len() as u64);
         let room = room.ok_or_else(|| io::Error::other(EncryptError::Payload))?;
+
         let text_bytes = self.segment.len() - SEGMENT_TAG_BYTES;
         let mut rest = bytes;
         while !rest.is_empty() {
             if self.filled == text_bytes {
                 self.digest_filled();
                 (self.take)(self.segment)?;
-                (self.filled, self.digested) = (0, 0);
+                self.filled = 0;
+                self.digested = 0;
             }
             let free = self.segment.get_mut(self.filled..text_bytes).unwrap_or_default();
             self.filled += rest.read(free)?;
         }
+
         self.room = room;
         Ok(bytes.len())
     }

@@ -100,16 +100,19 @@ impl<R: Read> PayloadReader<R> {
     /// Locates the payload in a newly decrypted segment. At the end of the payload, checks all remaining padding.
     fn enter_segment(&mut self, start: usize) -> Result<(), OpenError> {
         let text = self.segment.get(start..self.segment.len() - SEGMENT_TAG_BYTES).unwrap_or_default();
-        let here = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
-        check_padding(text.get(here..))?;
-        let missing = self.missing - here as u64;
+        let payload_len = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
+        check_padding(text.get(payload_len..))?;
+
+        let missing = self.missing - payload_len as u64;
         if missing == 0 {
             let mut segment = Zeroizing::new(Vec::new());
             while self.later.decrypt_next(&mut segment)? {
                 check_padding(segment.get(..segment.len() - SEGMENT_TAG_BYTES))?;
             }
         }
-        (self.unread, self.missing) = (start..start + here, missing);
+
+        self.unread = start..start + payload_len;
+        self.missing = missing;
         Ok(())
     }
 }

@@ -491,7 +491,10 @@ fn a_complaint_shows_what_the_origin_did() {
     let leaf = Leaf { commitment: cresset_protocol::ids::Commitment([0; 32]), ..sample.leaf };
     assert!(matches!(examine(&sample.header, &leaf, body(), &revealed).unwrap(), ComplaintFinding::FalseRecord));
     // A body that does not match the header cannot be examined.
-    assert!(examine(&sample.header, &sample.leaf, Cursor::new(&sample.body[1..]), &revealed).is_err());
+    assert!(matches!(
+        examine(&sample.header, &sample.leaf, Cursor::new(&sample.body[1..]), &revealed),
+        Err(OpenError::Layout(LayoutError::Length { .. }))
+    ));
 }
 
 #[test]

@@ -22,13 +22,13 @@ use crate::verify::Verifier;
 /// Names the primitive that failed. A program must then not start.
 pub fn self_test() -> Result<(), SelfTestError> {
     for (primitive, passes) in [
-        ("SHA-256 and SHA-384", hashes as fn() -> Option<bool>),
-        ("HKDF-SHA-384", key_derivation),
-        ("AES-256-GCM", cipher),
-        ("ECDSA P-384", p384),
-        ("ML-DSA-65", ml_dsa_65),
-        ("ML-DSA-87", ml_dsa_87),
-        ("HPKE MlKem1024P384", hpke),
+        ("SHA-256 and SHA-384", check_hashes as fn() -> Option<bool>),
+        ("HKDF-SHA-384", check_key_derivation),
+        ("AES-256-GCM", check_cipher),
+        ("ECDSA P-384", check_p384),
+        ("ML-DSA-65", check_ml_dsa_65),
+        ("ML-DSA-87", check_ml_dsa_87),
+        ("HPKE MlKem1024P384", check_hpke),
     ] {
         if passes() != Some(true) {
             return Err(SelfTestError { primitive });
@@ -59,14 +59,14 @@ fn message() -> &'static [u8] {
 }
 
 /// FIPS 180-4 examples for "abc".
-fn hashes() -> Option<bool> {
+fn check_hashes() -> Option<bool> {
     let sha256 = [0xba, 0x78, 0x16, 0xbf, 0x8f, 0x01, 0xcf, 0xea, 0x41, 0x41, 0x40, 0xde, 0x5d, 0xae, 0x22, 0x23];
     let sha384 = [0xcb, 0x00, 0x75, 0x3f, 0x45, 0xa3, 0x5e, 0x8b, 0xb5, 0xa0, 0x3d, 0x69, 0x9a, 0xc6, 0x50, 0x07];
     Some(digest(&SHA256, b"abc").as_ref().starts_with(&sha256) && digest(&SHA384, b"abc").as_ref().starts_with(&sha384))
 }
 
 /// HKDF-SHA-384 of 22 times 0x0b, salt 00..0c, info f0..f9 (the inputs of RFC 5869 test case 1).
-fn key_derivation() -> Option<bool> {
+fn check_key_derivation() -> Option<bool> {
     let salt = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
     let info = [0xf0, 0xf1, 0xf2, 0xf3, 0xf4, 0xf5, 0xf6, 0xf7, 0xf8, 0xf9];
     let expected = [
@@ -78,7 +78,7 @@ fn key_derivation() -> Option<bool> {
 }
 
 /// Test case 14 of the GCM submission: zero key, nonce and block.
-fn cipher() -> Option<bool> {
+fn check_cipher() -> Option<bool> {
     let key = DataKey::from_secret_bytes(&[0; 32]).ok()?;
     let known = crate::at_rest::known_answer(&key)?;
     let expected = [
@@ -93,13 +93,13 @@ fn cipher() -> Option<bool> {
     )
 }
 
-fn p384() -> Option<bool> {
+fn check_p384() -> Option<bool> {
     let key = P384PublicKey::try_from(P384_KEY).ok()?;
     let signature = P384Signature::try_from(P384_SIGNATURE).ok()?;
     Some(Verifier.verify_p384(&key, message(), &signature) && !Verifier.verify_p384(&key, b"other", &signature))
 }
 
-fn ml_dsa_65() -> Option<bool> {
+fn check_ml_dsa_65() -> Option<bool> {
     let pair = PqdsaKeyPair::from_seed(&ML_DSA_65_SIGNING, &SEED).ok()?;
     let key = MlDsa65PublicKey::try_from(pair.public_key().as_ref()).ok()?;
     let signature = MlDsa65Signature::try_from(ML_DSA_65_SIGNATURE).ok()?;
@@ -109,7 +109,7 @@ fn ml_dsa_65() -> Option<bool> {
     )
 }
 
-fn ml_dsa_87() -> Option<bool> {
+fn check_ml_dsa_87() -> Option<bool> {
     let pair = PqdsaKeyPair::from_seed(&ML_DSA_87_SIGNING, &SEED).ok()?;
     let key = MlDsa87PublicKey::try_from(pair.public_key().as_ref()).ok()?;
     let signature = MlDsa87Signature::try_from(ML_DSA_87_SIGNATURE).ok()?;
@@ -119,7 +119,7 @@ fn ml_dsa_87() -> Option<bool> {
     )
 }
 
-fn hpke() -> Option<bool> {
+fn check_hpke() -> Option<bool> {
     let pair = EncryptionKeyPair::from_secret_bytes(&SEED).ok()?;
     let opened = hpke_open(&pair, message(), b"", HPKE_SEALED).ok()?;
     let fresh = hpke_seal(pair.public(), message(), b"", b"fresh").ok()?;

@@ -146,7 +146,9 @@ fn a_body_that_cannot_be_written_gets_no_header() {
             encrypt_for_audience(&draft(&opening, payload), &audience, &mut body)
         };
         assert_eq!(encrypt(&payload), Err(full.clone()));
-        assert!(encrypt(&deaf).is_err());
+        // The last segment is written after the payload has returned, so its failure cannot be hidden.
+        let expected = if fails_at == 199_000 { full.clone() } else { EncryptError::Payload };
+        assert_eq!(encrypt(&deaf), Err(expected));
     }
     let mut body = Leaky { written: Vec::new(), fails_at: None };
     let header = encrypt_for_audience(&draft(&opening, &payload), &audience, &mut body).unwrap();
