@@ -33,7 +33,7 @@ pub fn path(log: &LogId, size: TreeSize) -> String {
     format!("{DIRECTORY}/{log}/{:015}.tsr", size.0)
 }
 
-/// The inverse of [`path`].
+/// Parses the path of a time-stamp response in an audit bundle.
 pub fn parse_path(text: &str) -> Option<(LogId, TreeSize)> {
     let (log, size) = text.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".tsr")?.split_once('/')?;
     let log = LogId::from_hex(log).ok()?;
@@ -55,7 +55,8 @@ fn imprint(checkpoint: &Checkpoint) -> [u8; 32] {
     Sha256::digest(checkpoint.to_text()).into()
 }
 
-/// A time-stamp token verified against its embedded certificate. Use [`TimestampToken::is_from`] to check that the signer is trusted.
+/// A time-stamp token verified against its embedded certificate. The caller must still check that the signer is
+/// trusted.
 #[derive(Clone, Debug)]
 pub struct TimestampToken {
     /// The authority's time, without fractions of a second.
@@ -73,11 +74,15 @@ impl TimestampToken {
         if response.len() > RESPONSE_BYTES_MAX {
             return Err(TimestampError::Malformed);
         }
+
+        // A response is a status, followed by a token if the request was granted (RFC 3161 section 2.4.2).
         let response = members(AnyRef::from_der(response)?, Tag::Sequence)?;
         let [status, token @ ..] = &response[..] else { return Err(TimestampError::Malformed) };
         check_status(*status)?;
         let [token] = token else { return Err(TimestampError::Malformed) };
         let (info, signer) = signature::open(*token)?;
+
+        // The signed content is a `TSTInfo`. Its imprint is the hash of the data that was stamped.
         let info = members(AnyRef::from_der(info)?, Tag::Sequence)?;
         let [version, _policy, imprint, _serial, time, optional @ ..] = &info[..] else {
             return Err(TimestampError::Malformed);
@@ -86,6 +91,8 @@ impl TimestampToken {
         if version.decode_as::<u8>()? != 1 {
             return Err(TimestampError::Malformed);
         }
+
+        // The nonce is the only integer among the optional members.
         let nonce = optional.iter().find(|member| member.tag() == Tag::Integer).and_then(|n| n.decode_as().ok());
         let time = whole_seconds(*time)?;
         Ok(Self { time, nonce, hash: algorithm(hash)?, imprint: imprint.value().to_vec(), signer })
@@ -96,7 +103,8 @@ impl TimestampToken {
     /// # Errors
     /// [`TimestampError::OtherData`].
     pub fn covers(&self, checkpoint: &Checkpoint) -> Result<(), TimestampError> {
-        (self.hash == SHA_256 && self.imprint == imprint(checkpoint)).then_some(()).ok_or(TimestampError::OtherData)
+        let matches = self.hash == SHA_256 && self.imprint == imprint(checkpoint);
+        if matches { Ok(()) } else { Err(TimestampError::OtherData) }
     }
 
     /// Checks that the signer is one of these authorities, or was certified by one for time stamping at the token's time.
@@ -116,6 +124,7 @@ fn check_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
     if status <= 1 {
         return Ok(());
     }
+
     let texts = details.first().and_then(|texts| members(*texts, Tag::Sequence).ok()).unwrap_or_default();
     let text = String::from_utf8_lossy(texts.first().map_or(&b"no reason given"[..], |text| text.value()));
     let reason = text.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect();

@@ -57,16 +57,17 @@ impl TimestampSigner {
         if authorities.0.contains(&self.certificate) {
             return Ok(());
         }
+
         let anchors: Vec<_> = authorities.0.iter().flat_map(anchor_from_trusted_cert).collect();
         let time = UnixTime::since_unix_epoch(Duration::from_secs(at.0));
         let usage = SignerUsage::default();
-        EndEntityCert::try_from(&self.certificate)
-            .and_then(|signer| {
-                signer
-                    .verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &self.others, time, usage, None, None)
-                    .map(drop)
-            })
-            .map_err(|error| TimestampError::Untrusted(error.to_string()))
+
+        let untrusted = |error: webpki::Error| TimestampError::Untrusted(error.to_string());
+        let signer = EndEntityCert::try_from(&self.certificate).map_err(untrusted)?;
+        signer
+            .verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &self.others, time, usage, None, None)
+            .map_err(untrusted)?;
+        Ok(())
     }
 }
 
@@ -90,34 +91,55 @@ pub(crate) fn open(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), Timest
         return Err(TimestampError::Signature);
     };
     let info = content(encapsulated, TST_INFO)?.value();
+
+    // A token has exactly one signer.
     let [signer] = members(signers, Tag::Set)?[..] else { return Err(TimestampError::Malformed) };
     let [_version, _id, hash, attributes, _algorithm, signature, ..] = members(signer, Tag::Sequence)?[..] else {
         return Err(TimestampError::Malformed);
     };
-    let digest = match algorithm(hash)? {
+    check_signed_attributes(attributes, algorithm(hash)?, info)?;
+
+    // The signature is over the attributes with the tag of a SET.
+    let message = AnyRef::new(Tag::Set, attributes.value())?.to_der()?;
+
+    // The signer's id and algorithm are not signed, so they are no more than hints. Every certificate is tried.
+    let mut candidates = parse_certificates(certificates)?;
+    let position = candidates.iter().position(|candidate| is_signed_by(candidate, &message, signature.value()));
+    let certificate = candidates.swap_remove(position.ok_or(TimestampError::Signature)?);
+
+    Ok((info, TimestampSigner { certificate, others: candidates }))
+}
+
+/// Checks that the signed attributes hold the digest and the type of the encoded `TSTInfo`.
+fn check_signed_attributes(attributes: AnyRef<'_>, hash: ObjectIdentifier, info: &[u8]) -> Result<(), TimestampError> {
+    let digest = match hash {
         SHA_256 => Sha256::digest(info).to_vec(),
         SHA_384 => Sha384::digest(info).to_vec(),
         SHA_512 => Sha512::digest(info).to_vec(),
         _ => return Err(TimestampError::Signature),
     };
+
     if attribute(attributes, MESSAGE_DIGEST)? != digest || attribute(attributes, CONTENT_TYPE)? != TST_INFO.as_bytes() {
         return Err(TimestampError::Signature);
     }
-    // The signature is over the attributes with the tag of a SET.
-    let message = AnyRef::new(Tag::Set, attributes.value())?.to_der()?;
-    let certificates = members(certificates, CONTEXT_0)?.into_iter().filter(|choice| choice.tag() == Tag::Sequence);
-    let certificates = certificates.take(CERTIFICATES_MAX).map(|certificate| certificate.to_der().map(Into::into));
-    let mut others: Vec<CertificateDer<'static>> = certificates.collect::<Result<_, _>>()?;
-    // The signer's id and algorithm are not signed, so they are no more than hints. Every accepted algorithm is tried.
-    let has_signed = |certificate: &CertificateDer<'_>| {
-        EndEntityCert::try_from(certificate).is_ok_and(|key| {
-            ALL_VERIFICATION_ALGS
-                .iter()
-                .any(|scheme| key.verify_signature(*scheme, &message, signature.value()).is_ok())
-        })
-    };
-    let position = others.iter().position(has_signed).ok_or(TimestampError::Signature)?;
-    Ok((info, TimestampSigner { certificate: others.swap_remove(position), others }))
+    Ok(())
+}
+
+/// Reads the X.509 certificates of a `CertificateSet`, and skips its other kinds of member.
+fn parse_certificates(set: AnyRef<'_>) -> Result<Vec<CertificateDer<'static>>, TimestampError> {
+    let choices = members(set, CONTEXT_0)?;
+
+    let mut certificates = Vec::new();
+    for choice in choices.iter().filter(|choice| choice.tag() == Tag::Sequence).take(CERTIFICATES_MAX) {
+        certificates.push(choice.to_der()?.into());
+    }
+    Ok(certificates)
+}
+
+/// Whether the certificate's key made `signature`, with any accepted algorithm.
+fn is_signed_by(certificate: &CertificateDer<'_>, message: &[u8], signature: &[u8]) -> bool {
+    let Ok(signer) = EndEntityCert::try_from(certificate) else { return false };
+    ALL_VERIFICATION_ALGS.iter().any(|scheme| signer.verify_signature(*scheme, message, signature).is_ok())
 }
 
 /// The one value of a signed attribute.
