@@ -33,10 +33,15 @@ pub(super) enum Placeholder {
 pub(super) fn placeholder(object: &Value<'_>) -> Option<Placeholder> {
     let is_impersonal = text(object, "identity_class")? == "organization"
         && object.fields().all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));
-    let name = text(object, "name").filter(|_| is_impersonal)?;
+    if !is_impersonal {
+        return None;
+    }
+
+    let name = text(object, "name")?;
     if let Some(campaign) = name.strip_prefix("Identity (").and_then(|rest| rest.strip_suffix(')')) {
         return Some(Placeholder::Campaign(campaign.to_owned()));
     }
+
     let name = name.to_lowercase();
     let sectors = strings(object, "sectors").join(" ").to_lowercase();
     let sectors: HashSet<&str> = words(&sectors).collect();

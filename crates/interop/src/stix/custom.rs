@@ -42,10 +42,12 @@ const OF_OBSERVABLES: &[&str] = &[
     "url", "user_id", "validity_not_after", "validity_not_before", "value", "values", "vendor", "version", "x509_v3_extensions",
 ];
 
-/// The positions of the fields of a unit that stay at this hub.
+/// Returns the positions of a unit's unknown fields. They stay at this hub, because platforms export private data
+/// in them.
 pub(super) fn unknown_fields(unit: &Unit) -> Vec<usize> {
     let type_name = unit.type_name.as_str();
-    let is_standard = is_domain_object(type_name) || is_observable(type_name);
+    let is_standard = is_standard_type(type_name);
+
     // A custom type has only custom properties, so its label covers them. The same applies to definitions.
     let is_custom_type = !is_standard && (unit.kind == UnitKind::Object || type_name.ends_with("-definition"));
     let declares_properties =
@@ -53,18 +55,31 @@ pub(super) fn unknown_fields(unit: &Unit) -> Vec<usize> {
     if unit.marking.tlp == Tlp::Clear || is_custom_type || type_name == REFERENCE || declares_properties() {
         return Vec::new();
     }
-    let is_marked_apart = matches!(type_name, PROPERTY | CREATOR_PROPERTY);
-    let is_unknown = |field: &Attribute| match (keys(field).next(), keys(field).nth(1)) {
-        _ if is_derived(field) => false,
+
+    let fields = unit.attributes.iter().enumerate();
+    fields.filter(|(_, field)| is_unknown_field(unit, field, is_standard)).map(|(position, _)| position).collect()
+}
+
+fn is_standard_type(type_name: &str) -> bool {
+    is_domain_object(type_name) || is_observable(type_name)
+}
+
+fn is_unknown_field(unit: &Unit, field: &Attribute, has_standard_type: bool) -> bool {
+    if is_derived(field) {
+        return false;
+    }
+
+    match (keys(field).next(), keys(field).nth(1)) {
         (Some(OBJECTS), Some(property)) => {
-            (!is_marked_apart && has_unknown_custom_key(field)) || (is_standard && !is_known(unit, property, field))
+            let is_marked_apart = matches!(unit.type_name.as_str(), PROPERTY | CREATOR_PROPERTY);
+            (!is_marked_apart && has_unknown_custom_key(field))
+                || (has_standard_type && !is_known(unit, property, field))
         }
         // Members of the bundle.
         (Some("object_marking_refs" | "granular_markings"), _) => false,
         (Some(key), _) => unit.kind != UnitKind::Container && !has_known_prefix(key),
         (None, _) => false,
-    };
-    unit.attributes.iter().enumerate().filter(|(_, field)| is_unknown(field)).map(|(at, _)| at).collect()
+    }
 }
 
 fn is_extension(field: &Attribute) -> bool {

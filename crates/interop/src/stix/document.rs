@@ -40,8 +40,11 @@ pub(super) struct StixDocument<'v, 'a> {
 
 impl<'v, 'a> StixDocument<'v, 'a> {
     pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
-        let (header, content) = value.get(HEADER).zip(value.get(CONTENT)).unzip();
-        let content = content.unwrap_or(value);
+        let (header, content) = match (value.get(HEADER), value.get(CONTENT)) {
+            (Some(header), Some(content)) => (Some(header), content),
+            _ => (None, value),
+        };
+
         let shape = match text(content, "type").as_deref() {
             Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => DocumentShape::Bundle,
             Some("bundle") => return Err(not_stix("the bundle has no list of `objects`")),
@@ -49,6 +52,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
             None if content.is_array() => DocumentShape::List,
             None => return Err(not_stix("it is neither a bundle, nor an envelope, nor an object with a `type`")),
         };
+
         let document = Self { content, shape, header };
         let is_empty = document.objects().next().is_none();
         if is_empty { Err(not_stix("it holds no objects")) } else { Ok(document) }
@@ -89,8 +93,14 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     /// The version from the header. A document identified by a single STIX object uses its `modified` time in milliseconds, so that
     /// an older version never replaces a newer one. The hub versions all others by their content.
     pub(super) fn version(&self) -> Option<u64> {
-        let stated = self.header.and_then(|header| header.get("version")?.raw.parse().ok());
-        stated.or_else(|| (self.bundle().is_none() && self.ids().len() == 1).then(|| self.modified())?)
+        if let Some(stated) = self.header_member("version")
+            && let Ok(version) = stated.raw.parse()
+        {
+            return Some(version);
+        }
+
+        let is_single_object = self.bundle().is_none() && self.ids().len() == 1;
+        if is_single_object { self.modified() } else { None }
     }
 
     pub(super) fn header(&self, secret: &[u8; 32]) -> DocumentHeader {
@@ -142,13 +152,20 @@ impl<'v, 'a> StixDocument<'v, 'a> {
         for (index, object) in self.objects().enumerate() {
             let edited = edit(index, &object);
             let text = edited.as_deref().unwrap_or(object.raw);
-            objects.extend([if objects.is_empty() || text.is_empty() { "" } else { "," }, text]);
+            if !objects.is_empty() && !text.is_empty() {
+                objects.push(',');
+            }
+            objects.push_str(text);
         }
+
+        // Keep the shape in which the document was submitted.
         match self.shape {
             DocumentShape::Object => objects,
             DocumentShape::List => format!("[{objects}]"),
             DocumentShape::Bundle => {
-                objects.extend(added.into_iter().flat_map(|object| [",", object]));
+                if let Some(object) = added {
+                    objects.extend([",", object]);
+                }
                 let mut bundle = ObjectEditor::of(self.content);
                 bundle.set(OBJECTS, format!("[{objects}]"));
                 bundle.finish()
@@ -159,14 +176,25 @@ impl<'v, 'a> StixDocument<'v, 'a> {
 
 /// Parses a document's header. If [`DocumentHeader::write`] wrote it, the content after it is not parsed, and may be invalid.
 pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
-    let written = || {
-        let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
-        let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<serde::de::IgnoredAny>();
-        values.next()?.ok()?;
-        let (header, content) = rest.split_at_checked(values.byte_offset())?;
-        json::parse_large(header).ok().filter(|_| content.starts_with(format!(",\"{CONTENT}\":").as_bytes()))
-    };
-    written().or_else(|| StixDocument::of(&json::parse_large(document).ok()?).ok()?.header.cloned())
+    if let Some(header) = parse_leading_header(document) {
+        return Some(header);
+    }
+
+    let value = json::parse_large(document).ok()?;
+    StixDocument::of(&value).ok()?.header.cloned()
+}
+
+/// Parses only the header of a document that begins exactly as [`DocumentHeader::write`] writes it.
+fn parse_leading_header(document: &[u8]) -> Option<Value<'_>> {
+    let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
+
+    // Skip one value to find where the header ends.
+    let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<serde::de::IgnoredAny>();
+    values.next()?.ok()?;
+    let (header_text, content) = rest.split_at_checked(values.byte_offset())?;
+
+    let header = json::parse_large(header_text).ok()?;
+    if content.starts_with(format!(",\"{CONTENT}\":").as_bytes()) { Some(header) } else { None }
 }
 
 /// The metadata that the hub stores with a submitted document.
@@ -198,6 +226,7 @@ impl DocumentHeader {
             header.set(ANSWERS, serde_json::json!(answers).to_string());
         }
         header.0.extend(self.other.iter().map(|(key, json)| (key.as_str(), json.into())));
+
         let start = format!("{{\"{HEADER}\":{},\"{CONTENT}\":", header.finish());
         [&start, content, "}\n"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
     }

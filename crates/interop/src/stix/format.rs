@@ -131,57 +131,75 @@ impl StixFormat {
             let value = value?;
             let document = StixDocument::of(&value)?;
             let outside = OutsideObjects::of(&document, stored)?;
+
+            // With nothing restricted and no related object, there is nothing to inherit, so skip the analysis.
             if outside.objects.is_empty() && object.units.markings().all(|marking| restriction(marking).is_none()) {
                 references::restrict(&mut object.units)?;
                 continue;
             }
+
+            // Analyse the document again, now with the markings that its objects have gained since parsing.
             let main_units = object.units.iter().filter(|unit| references::own_id(unit).is_some());
-            let survey =
-                MarkingAnalysis::of(&document, &outside, &Vec::from_iter(main_units.map(|unit| unit.marking.clone())))?;
-            let mut objects = survey.own().iter();
-            object.units.change(|unit| {
-                let facts = references::own_id(unit).and_then(|_| objects.next());
-                if let Some(facts) = facts.filter(|facts| facts.floor >= Some(Tlp::Amber)) {
-                    unit.marking = with(&unit.marking, HandlingRules::new(facts.marking.tlp));
-                }
-            });
-            let is_new = |it: &&Warning| matches!(it, Warning::NamedByRestricted { .. }) && !warnings.contains(it);
-            let new = Vec::from_iter(survey.warnings.iter().filter(is_new).cloned());
-            warnings.extend(new);
-            restrict_through(&mut object.units, outside, &survey)?;
+            let current_markings: Vec<Marking> = main_units.map(|unit| unit.marking.clone()).collect();
+            let analysis = MarkingAnalysis::of(&document, &outside, &current_markings)?;
+            apply_inherited_tlp(&mut object.units, &analysis);
+
+            let is_new = |warning: &&Warning| {
+                matches!(warning, Warning::NamedByRestricted { .. }) && !warnings.contains(warning)
+            };
+            let new_warnings: Vec<Warning> = analysis.warnings.iter().filter(is_new).cloned().collect();
+            warnings.extend(new_warnings);
+
+            restrict_through(&mut object.units, outside, &analysis)?;
         }
         Ok(())
     }
+}
+
+/// Raises the TLP of each object that inherits AMBER or stricter from the objects that refer to it.
+fn apply_inherited_tlp(units: &mut Units, analysis: &MarkingAnalysis<'_>) {
+    // The units that hold an object's id are in the same order as the analysed objects.
+    let mut objects = analysis.own().iter();
+    units.change(|unit| {
+        if references::own_id(unit).is_some()
+            && let Some(object) = objects.next()
+            && object.floor >= Some(Tlp::Amber)
+        {
+            unit.marking = with(&unit.marking, HandlingRules::new(object.marking.tlp));
+        }
+    });
 }
 
 fn parse(value: &Value<'_>, stored: &StoredDependencies) -> Result<ParsedObject, ParseError> {
     let document = StixDocument::of(value)?;
     let outside = OutsideObjects::of(&document, stored)?;
     let uuid = document.uuid(intake::NO_SECRET);
-    let survey = MarkingAnalysis::of(&document, &outside, &[])?;
-    let (mut units, source) = units::cut(&document, uuid, &survey)?;
-    restrict_through(&mut units, outside, &survey)?;
+
+    let analysis = MarkingAnalysis::of(&document, &outside, &[])?;
+    let (mut units, source) = units::cut(&document, uuid, &analysis)?;
+    restrict_through(&mut units, outside, &analysis)?;
     let marking =
-        if survey.outside().is_empty() { survey.widest } else { restrict_container(&mut units, survey.widest) };
+        if analysis.outside().is_empty() { analysis.widest } else { restrict_container(&mut units, analysis.widest) };
+
     let version = ObjectVersion(document.version().or_else(|| Some(document.modified()? / 1_000)).unwrap_or_default());
     let mut object = new_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
     object.source = source;
-    Ok(ParsedObject { object, warnings: [skipped::warnings(&document), survey.warnings].concat() })
+    Ok(ParsedObject { object, warnings: [skipped::warnings(&document), analysis.warnings].concat() })
 }
 
 /// Passes restrictions along the references of a document's units, and of the objects outside it.
 fn restrict_through(
     units: &mut Units,
     outside: OutsideObjects<'_>,
-    survey: &MarkingAnalysis<'_>,
+    analysis: &MarkingAnalysis<'_>,
 ) -> Result<(), ParseError> {
     if outside.objects.is_empty() {
         return references::restrict(units);
     }
-    let own = units.len();
-    units.extend(units::cut_outside(outside.objects.into_iter().map(|object| object.value).collect(), survey)?);
+    let own_count = units.len();
+    units.extend(units::cut_outside(outside.objects.into_iter().map(|object| object.value).collect(), analysis)?);
     references::restrict(units)?;
-    *units = std::mem::take(units).into_iter().take(own).collect();
+    *units = std::mem::take(units).into_iter().take(own_count).collect();
     Ok(())
 }
 

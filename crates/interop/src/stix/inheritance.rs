@@ -81,58 +81,70 @@ impl InheritanceGraph {
         Self { vertices: vec![Vertex::default(); count], edges: Vec::new(), replaced: Vec::new() }
     }
 
-    /// Adds a version to the vertex `at`. `of_id` is the vertex of the current versions, and differs for a replaced one.
+    /// Adds a version to the vertex `index`. `current_index` is the vertex of the current versions, and differs for a replaced one.
     pub(super) fn add<'l, 'a: 'l>(
         &mut self,
-        at: usize,
-        of_id: usize,
+        index: usize,
+        current_index: usize,
         node: InheritanceNode<'_>,
         links: impl Iterator<Item = (usize, &'l StixReference<'a>)>,
     ) {
-        let Some(vertex) = self.vertices.get_mut(at) else { return };
+        let Some(vertex) = self.vertices.get_mut(index) else { return };
+
+        // Several versions can share a vertex, which gets the strictest of their labels.
         vertex.restriction = vertex.restriction.max(restriction(&node.stated));
-        let is_first = *vertex.stated == StatedHandling::default() || vertex.stated == node.stated;
-        vertex.stated = if is_first { node.stated } else { Rc::new(vertex.stated.and(&node.stated)) };
+        let needs_no_merge = *vertex.stated == StatedHandling::default() || vertex.stated == node.stated;
+        vertex.stated = if needs_no_merge { node.stated } else { Rc::new(vertex.stated.and(&node.stated)) };
         vertex.is_open |= !node.has_own_label;
         vertex.is_threat = THREAT_TYPES.contains(&node.type_name);
         vertex.is_personal |= node.is_personal;
         vertex.is_report = matches!(node.type_name, "report" | "grouping");
         vertex.imposed = vertex.imposed.max(node.imposed);
-        for (to, link) in links.filter(|(to, _)| *to != of_id) {
+
+        for (to, link) in links.filter(|(to, _)| *to != current_index) {
+            // A reference vouches for its target if it shows that the target may be known.
             // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
             let vouches = link.relation == ReferenceKind::Creator
                 || (node.has_own_label && link.relation != ReferenceKind::Member);
             let StixReference { relation, restriction, .. } = *link;
-            let edge = ReferenceEdge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
-            if at != of_id {
-                self.replaced.push((of_id, ReferenceEdge { vouches: false, ..edge }));
+            let edge = ReferenceEdge { from: index, to, relation, restriction, vouches, is_foreign: node.is_foreign };
+
+            if index != current_index {
+                self.replaced.push((current_index, ReferenceEdge { vouches: false, ..edge }));
                 continue;
             }
             self.edges.push(edge);
-            self.vertices.get_mut(to).filter(|_| link.is_required).into_iter().for_each(|it| it.dependents.push(at));
+            if link.is_required
+                && let Some(target) = self.vertices.get_mut(to)
+            {
+                target.dependents.push(index);
+            }
         }
     }
 
     /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
     pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<InheritanceResult>, ParseError> {
         self.connect();
-        let mut spread = RestrictionPropagation::run(&self);
+        let mut states = RestrictionPropagation::run(&self);
+
         // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
         let mut is_changed = false;
-        for (vertex, state) in self.vertices.iter_mut().zip(&spread) {
+        for (vertex, state) in self.vertices.iter_mut().zip(&states) {
             if vertex.imposed > state.any {
-                (vertex.restriction, is_changed) = (vertex.imposed, true);
+                vertex.restriction = vertex.imposed;
+                is_changed = true;
             }
         }
         if is_changed {
-            spread = RestrictionPropagation::run(&self);
+            states = RestrictionPropagation::run(&self);
         }
+
         let outcome = |(state, inherited): (VertexState, _)| InheritanceResult {
             inherited,
             floor: state.floor,
             restriction: state.any,
         };
-        Ok(spread.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
+        Ok(states.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
     }
 
     /// Finalises the edges. A replaced version still restricts its targets, unless a current version also refers to them.
@@ -146,7 +158,9 @@ impl InheritanceGraph {
         for (number, edge) in self.edges.iter_mut().enumerate() {
             edge.vouches |= self.vertices.get(edge.to).is_some_and(|target| target.is_threat);
             edge.vouches &= !edge.is_foreign;
-            self.vertices.get_mut(edge.from).into_iter().for_each(|from| from.outgoing.push(number));
+            if let Some(source) = self.vertices.get_mut(edge.from) {
+                source.outgoing.push(number);
+            }
         }
     }
 
@@ -155,38 +169,63 @@ impl InheritanceGraph {
         numbers.filter_map(|number| Some((*number, self.edges.get(*number)?)))
     }
 
-    /// Passes the markings of containers to their members, and to the members of those.
+    /// The labels of each vertex after inheriting from its containers or the reports that it wrote. `None` if it inherits nothing.
     fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<StatedHandling>>>, ParseError> {
-        let mut all: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
-        let mut queue = VecDeque::from_iter(0..all.len());
-        let mut is_queued = vec![true; all.len()];
+        let all_labels = self.propagate_to_members(intern)?;
+        let authored_reports = self.authors(&all_labels);
+
+        let mut results = Vec::with_capacity(all_labels.len());
+        for ((vertex, labels), report) in self.vertices.iter().zip(all_labels).zip(authored_reports) {
+            results.push(match report {
+                Some(report) if labels.tlp.is_none() => {
+                    Some(Rc::new(StatedHandling { role: labels.role, ..labels.and(&report) }))
+                }
+                _ if labels != vertex.stated => Some(labels),
+                _ => None,
+            });
+        }
+        Ok(results)
+    }
+
+    /// Passes the labels of containers to their members, and to the members of those. Returns the labels of every vertex.
+    fn propagate_to_members(&self, intern: Intern<'_>) -> Result<Vec<Rc<StatedHandling>>, ParseError> {
+        let mut labels: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
+        let mut queue = VecDeque::from_iter(0..labels.len());
+        let mut queued_flags = vec![true; labels.len()];
         let mut passes = 0;
-        while let Some(from) = queue.pop_front() {
-            let Some((source, flag)) = all.get(from).cloned().zip(is_queued.get_mut(from)) else { continue };
-            *flag = false;
-            for (_, edge) in self.outgoing(from).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
+
+        while let Some(container) = queue.pop_front() {
+            let Some(container_labels) = labels.get(container).cloned() else { continue };
+            if let Some(is_queued) = queued_flags.get_mut(container) {
+                *is_queued = false;
+            }
+
+            for (_, edge) in self.outgoing(container).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
                 passes += 1;
-                let Some((target, flag)) = all.get_mut(edge.to).zip(is_queued.get_mut(edge.to)) else { continue };
+                let Some(member_labels) = labels.get_mut(edge.to) else { continue };
+
                 // Members do not inherit the container's identifier role.
-                let both = StatedHandling { role: target.role, ..target.and(&source) };
-                if both != **target {
-                    *target = intern(&both)?;
-                    queue.extend((!std::mem::replace(flag, true)).then_some(edge.to));
+                let merged = StatedHandling { role: member_labels.role, ..member_labels.and(&container_labels) };
+                if merged == **member_labels {
+                    continue;
+                }
+
+                // The member has become stricter, so its own members must be visited again.
+                *member_labels = intern(&merged)?;
+                if let Some(is_queued) = queued_flags.get_mut(edge.to)
+                    && !*is_queued
+                {
+                    *is_queued = true;
+                    queue.push_back(edge.to);
                 }
             }
+
+            // Bound the work that a crafted document can cause.
             if passes > PASSES_MAX * self.edges.len() {
                 return Err(ParseError::Overfull);
             }
         }
-        let authors = self.authors(&all);
-        let outcome =
-            |((vertex, stated), author): ((&Vertex, Rc<StatedHandling>), Option<Rc<StatedHandling>>)| match author
-                .filter(|_| stated.tlp.is_none())
-            {
-                Some(report) => Some(Rc::new(StatedHandling { role: stated.role, ..stated.and(&report) })),
-                None => (stated != vertex.stated).then_some(stated),
-            };
-        Ok(self.vertices.iter().zip(all).zip(authors).map(outcome).collect())
+        Ok(labels)
     }
 
     /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.
@@ -195,15 +234,22 @@ impl InheritanceGraph {
         let rank = |stated: &Rc<StatedHandling>| {
             (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone())
         };
-        for edge in
-            self.edges.iter().filter(|edge| edge.relation == ReferenceKind::Creator && edge.restriction.is_none())
-        {
-            let ends = self.vertices.get(edge.from).zip(self.vertices.get(edge.to));
-            let is_author = ends.is_some_and(|(report, creator)| report.is_report && !creator.is_personal);
-            let report = stated.get(edge.from).filter(|report| is_author && report.tlp.is_some());
-            if let Some((report, known)) = report.zip(authors.get_mut(edge.to))
-                && known.as_ref().is_none_or(|known| rank(report) < rank(known))
-            {
+
+        for edge in &self.edges {
+            if edge.relation != ReferenceKind::Creator || edge.restriction.is_some() {
+                continue;
+            }
+
+            let Some(source) = self.vertices.get(edge.from) else { continue };
+            let Some(creator) = self.vertices.get(edge.to) else { continue };
+            let Some(report) = stated.get(edge.from) else { continue };
+            if !source.is_report || creator.is_personal || report.tlp.is_none() {
+                continue;
+            }
+
+            // Of several reports, keep the least restricted.
+            let Some(known) = authors.get_mut(edge.to) else { continue };
+            if known.as_ref().is_none_or(|known| rank(report) < rank(known)) {
                 *known = Some(report.clone());
             }
         }
@@ -245,7 +291,10 @@ struct RestrictionPropagation<'g> {
 }
 
 impl<'g> RestrictionPropagation<'g> {
+    /// Computes how strictly each vertex is restricted, by its own labels and through the references to and from
+    /// it.
     fn run(graph: &'g InheritanceGraph) -> Vec<VertexState> {
+        // Count each vertex's incoming edges. The counts fall as edges turn out to be restricted.
         let mut states = vec![VertexState::default(); graph.vertices.len()];
         for edge in &graph.edges {
             if let Some(target) = states.get_mut(edge.to) {
@@ -253,20 +302,32 @@ impl<'g> RestrictionPropagation<'g> {
                 target.namers += usize::from(edge.relation != ReferenceKind::Member && !edge.is_foreign);
             }
         }
-        let mut spread =
+
+        let mut propagation =
             Self { graph, tlp: Tlp::Red, states, is_closed: vec![false; graph.edges.len()], found: Vec::new() };
+
+        // Strictest level first, so that the first level to reach a vertex is final.
         for tlp in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber] {
-            spread.tlp = tlp;
-            let restricted = graph.vertices.iter().enumerate().filter(|(_, vertex)| vertex.restriction == Some(tlp));
-            spread.found.extend(restricted.map(|(at, _)| (at, true)));
-            for (number, edge) in graph.edges.iter().enumerate().filter(|(_, edge)| edge.restriction == Some(tlp)) {
-                spread.close(number, edge, true);
+            propagation.tlp = tlp;
+
+            // Start from whatever is restricted at this level in its own right.
+            for (index, vertex) in graph.vertices.iter().enumerate() {
+                if vertex.restriction == Some(tlp) {
+                    propagation.found.push((index, true));
+                }
             }
-            while let Some((at, is_direct)) = spread.found.pop() {
-                spread.restrict(at, is_direct);
+            for (number, edge) in graph.edges.iter().enumerate() {
+                if edge.restriction == Some(tlp) {
+                    propagation.close(number, edge, true);
+                }
+            }
+
+            // Restricting one vertex can add others to the list.
+            while let Some((at, is_direct)) = propagation.found.pop() {
+                propagation.restrict(at, is_direct);
             }
         }
-        spread.states
+        propagation.states
     }
 
     fn restrict(&mut self, at: usize, is_direct: bool) {
@@ -275,6 +336,7 @@ impl<'g> RestrictionPropagation<'g> {
         if state.is_direct || (!is_direct && state.any.is_some()) {
             return;
         }
+
         state.is_direct = is_direct;
         if state.any.is_none() {
             state.any = Some(self.tlp);
@@ -291,6 +353,7 @@ impl<'g> RestrictionPropagation<'g> {
             target.vouchers -= usize::from(edge.vouches);
             target.namers -= usize::from(!is_member && !edge.is_foreign);
         }
+
         // A restricted sighting protects who saw the indicator, not the indicator itself.
         target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == ReferenceKind::Sighted);
         let is_restricted = (is_member && is_direct)

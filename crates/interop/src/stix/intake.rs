@@ -1,6 +1,6 @@
 //! Prepares a submitted STIX file: validates objects, assigns UUID and version, and applies labels and review decisions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
@@ -8,9 +8,10 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::definition::{definition_of, id_of_colour};
 use super::document::{DocumentHeader, ObjectEditor, StixDocument, strings};
+use super::object_analysis::ObjectAnalysis;
 use super::skipped::{self, LineCounter};
 use super::stored::OutsideObjects;
-use super::survey::{MarkingAnalysis, ObjectAnalysis};
+use super::survey::MarkingAnalysis;
 use super::validate::{is_observable, text};
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::format::ParseError;
@@ -49,28 +50,35 @@ pub fn normalise_validated<E>(
     Ok(document)
 }
 
+/// Returns the UUID, version, digest and label of each document in a normalised file.
 pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
     let mut summaries = Vec::new();
     each_document(file, |document| {
-        let survey = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
-        let widest = &survey.widest;
-        let set_aside = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
+        let analysis = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
+        let skipped_objects = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
+
         summaries.push(IntakeSummary {
             uuid: Some(document.uuid(NO_SECRET)),
             timestamp: document.version(),
-            digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), set_aside.as_bytes()])),
-            label: match survey.own().iter().filter_map(floor).min() {
-                Some(Tlp::Clear) => StatedLabel::Absent,
-                Some(floor) => StatedLabel::InText(floor),
-                None if widest.held.is_some() => StatedLabel::Unreadable,
-                None if widest.tlp_is_default => StatedLabel::Absent,
-                None => StatedLabel::Tag(widest.tlp),
-            },
+            digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), skipped_objects.as_bytes()])),
+            label: summarise_label(&analysis),
             distribution: None,
         });
         Ok(())
     })?;
     Ok(summaries)
+}
+
+/// The label of a whole document. It counts as labelled only if none of its objects still needs a label.
+fn summarise_label(analysis: &MarkingAnalysis<'_>) -> StatedLabel {
+    let widest = &analysis.widest;
+    match analysis.own().iter().filter_map(floor).min() {
+        Some(Tlp::Clear) => StatedLabel::Absent,
+        Some(minimum) => StatedLabel::InText(minimum),
+        None if widest.held.is_some() => StatedLabel::Unreadable,
+        None if widest.tlp_is_default => StatedLabel::Absent,
+        None => StatedLabel::Tag(widest.tlp),
+    }
 }
 
 pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
@@ -90,19 +98,25 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
     Ok(amended)
 }
 
+/// Applies a reviewer's correction. Returns the document's next version, and advice on making the same change at
+/// the source.
 pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
     let value = json::parse_large(native)?;
     let document = StixDocument::of(&value).map_err(|_| CorrectionError::Unsupported)?;
+
     let mut header = document.header(NO_SECRET);
     header.version = Some(header.version.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?);
-    let asked = MarkingAnalysis::of(&document, &OutsideObjects::of_header(&document), &[])
+
+    let original = MarkingAnalysis::of(&document, &OutsideObjects::of_header(&document), &[])
         .map_err(|_| CorrectionError::Unsupported)?;
     let (content, at_the_source) = match correction {
         Correction::Label(label) => {
-            header.answers.extend(asked.unreadable.iter().map(|id| (id.clone(), *label)));
-            let survey = survey(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
-            let content = labelled(&document, &survey, *label, &mut header);
-            let advice = match (&content, asked.unreadable.is_empty()) {
+            // The label stands in for unreadable marking definitions, and goes on the objects that have none.
+            header.answers.extend(original.unreadable.iter().map(|id| (id.clone(), *label)));
+            let analysis = survey(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
+            let content = labelled(&document, &analysis, *label, &mut header);
+
+            let advice = match (&content, original.unreadable.is_empty()) {
                 (None, true) => return Err(CorrectionError::Labelled),
                 (Some(_), true) => format!("mark the objects that have no TLP as {}", label.label()),
                 (_, false) => format!("use the standard definition of {} in place of the unknown ones", label.label()),
@@ -111,17 +125,33 @@ pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Correcte
         }
         Correction::Role { elements, role } => {
             let tag = role.tag().ok_or(CorrectionError::NoRole)?;
-            let is_asked = |at: usize| asked.own().get(at).is_some_and(|facts| elements.contains(&facts.uuid));
-            if !(0..asked.own().len()).any(is_asked) {
-                return Err(CorrectionError::NoElement);
-            }
-            let edit = |at, object: &Value<'_>| is_asked(at).then(|| appended(object, "labels", tag));
-            (document.rewritten(edit, None), format!("add `{tag}` to the `labels` of these objects"))
+            let content = tag_objects(&document, &original, elements, tag)?;
+            (content, format!("add `{tag}` to the `labels` of these objects"))
         }
     };
+
     let mut native = Vec::new();
     header.write(&mut native, &content);
     Ok(CorrectedDocument { native, at_the_source })
+}
+
+/// Returns the document with `tag` added to the labels of the objects with these UUIDs. Fails if it has none of them.
+fn tag_objects(
+    document: &StixDocument<'_, '_>,
+    analysis: &MarkingAnalysis<'_>,
+    uuids: &BTreeSet<ObjectUuid>,
+    tag: &str,
+) -> Result<String, CorrectionError> {
+    let objects = analysis.own();
+    if !objects.iter().any(|object| uuids.contains(&object.uuid)) {
+        return Err(CorrectionError::NoElement);
+    }
+
+    let add_tag = |position: usize, object: &Value<'_>| {
+        let uuid = objects.get(position)?.uuid;
+        if uuids.contains(&uuid) { Some(appended(object, "labels", tag)) } else { None }
+    };
+    Ok(document.rewritten(add_tag, None))
 }
 
 /// Finds the objects that need a label. Missing marking definitions are ignored here, and handled during parsing.
@@ -134,28 +164,37 @@ fn survey<'a>(document: &StixDocument<'_, 'a>, header: &DocumentHeader) -> Resul
 /// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
 fn labelled(
     document: &StixDocument<'_, '_>,
-    survey: &MarkingAnalysis<'_>,
+    analysis: &MarkingAnalysis<'_>,
     label: Tlp,
     header: &mut DocumentHeader,
 ) -> Option<String> {
-    let is_2_1 = |object: &Value<'_>| {
-        text(object, "spec_version").as_deref() == Some("2.1")
-            || text(object, "type").is_some_and(|it| is_observable(&it))
-    };
-    let is_2_1 = document.objects().any(|object| is_2_1(&object));
+    let is_2_1 = document.objects().any(|object| is_stix_2_1(&object));
     let id = id_of_colour(label, is_2_1);
+
     // TLP definitions are well known, so they can be omitted in STIX 2.0 and outside bundles.
-    let missing = definition_of(id).filter(|_| is_2_1 && !survey.by_id.contains_key(id));
+    let missing_definition = if is_2_1 && !analysis.by_id.contains_key(id) { definition_of(id) } else { None };
+
     let mut is_changed = false;
-    let edit = |at, object: &Value<'_>| {
-        let facts = survey.own().get(at)?;
-        floor(facts).filter(|floor| *floor <= label)?;
+    let add_label = |position, object: &Value<'_>| {
+        // Leave an object as it is if it needs no label, or a stricter one.
+        let facts = analysis.own().get(position)?;
+        if floor(facts)? > label {
+            return None;
+        }
+
         header.labelled.insert(facts.id.to_string());
         is_changed = true;
         Some(appended(object, "object_marking_refs", id))
     };
-    let content = document.rewritten(edit, missing.as_deref());
-    is_changed.then_some(content)
+
+    let content = document.rewritten(add_label, missing_definition.as_deref());
+    if is_changed { Some(content) } else { None }
+}
+
+/// Only STIX 2.1 has observables as objects of their own, and they need not state their version.
+fn is_stix_2_1(object: &Value<'_>) -> bool {
+    text(object, "spec_version").as_deref() == Some("2.1")
+        || text(object, "type").is_some_and(|name| is_observable(&name))
 }
 
 /// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.

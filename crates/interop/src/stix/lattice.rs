@@ -44,7 +44,11 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
     if one == other {
         return one.clone();
     }
-    let (tlp, is_stated) = (one.tlp, !one.tlp_is_default).min((other.tlp, !other.tlp_is_default));
+
+    // Take the lower TLP. If they are equal, a default counts as less strict than a stated one.
+    let lower = std::cmp::min_by_key(one, other, |marking| (marking.tlp, !marking.tlp_is_default));
+
+    // Whoever either marking allows is allowed. A prohibition or condition remains only if both have it.
     let common = HandlingRules {
         pap: one.pap.min(other.pap),
         releasable_to: union(&one.releasable_to, &other.releasable_to),
@@ -60,9 +64,12 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
         not_before: one.not_before.min(other.not_before),
         destroy_by: one.destroy_by.zip(other.destroy_by).map(|(one, other)| one.max(other)),
         held: one.held.min(other.held),
-        tlp_is_default: !is_stated,
-        ..HandlingRules::new(tlp)
+        tlp_is_default: lower.tlp_is_default,
+        ..HandlingRules::new(lower.tlp)
     };
+
+    // If the result is not a valid marking, such as one with too many recipients, fall back to the strictest of the
+    // two.
     Marking::stated(common).unwrap_or_else(|_| one.merge(other))
 }
 

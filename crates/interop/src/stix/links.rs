@@ -46,6 +46,7 @@ pub(super) fn of<'a>(
             _ if is_reference && is_observable(type_name) => ReferenceKind::Member,
             _ => ReferenceKind::Named,
         };
+
         let is_required = !is_optional_reference(type_name, key);
         let mut walk = ReferenceCollector { parts, path: Selector::new(), is_required, links: &mut links };
         walk.step(Step::Key(key), value, relation_at(key, relation), None);
@@ -53,8 +54,8 @@ pub(super) fn of<'a>(
     links
 }
 
-fn relation_at(key: &str, around: ReferenceKind) -> ReferenceKind {
-    if key.ends_with("created_by_ref") || key.ends_with("modified_by_ref") { ReferenceKind::Creator } else { around }
+fn relation_at(key: &str, enclosing: ReferenceKind) -> ReferenceKind {
+    if key.ends_with("created_by_ref") || key.ends_with("modified_by_ref") { ReferenceKind::Creator } else { enclosing }
 }
 
 struct ReferenceCollector<'w, 'a> {
@@ -66,16 +67,22 @@ struct ReferenceCollector<'w, 'a> {
 }
 
 impl<'a> ReferenceCollector<'_, 'a> {
-    fn step(&mut self, step: Step<'_>, value: &Value<'a>, relation: ReferenceKind, around: Option<Tlp>) {
-        self.path.extend((!self.parts.is_empty()).then(|| step.into()));
+    fn step(&mut self, step: Step<'_>, value: &Value<'a>, relation: ReferenceKind, enclosing: Option<Tlp>) {
+        if !self.parts.is_empty() {
+            self.path.push(step.into());
+        }
         let own = self.parts.get(&self.path).and_then(restriction);
-        let restriction = around.max(own);
+        let restriction = enclosing.max(own);
+
         let is_id = |text: &Cow<'_, str>| split_id(text).is_some_and(|(name, _)| !name.ends_with("-definition"));
-        if let Some(target) = (value.raw.len() <= ID_BYTES_MAX).then(|| value.text()).flatten().filter(is_id) {
+        if value.raw.len() <= ID_BYTES_MAX
+            && let Some(target) = value.text().filter(is_id)
+        {
             // A restricted property can be left out.
             let is_required = self.is_required && restriction.is_none();
             self.links.push(StixReference { target, relation, is_required, restriction });
         }
+
         for (key, member) in value.fields() {
             self.step(Step::Key(key), member, relation_at(key, relation), restriction);
         }

@@ -40,14 +40,23 @@ impl MarkingDefinitions {
 
     /// Reads an object if it is a marking definition. All of them must be added before the first is resolved.
     pub(super) fn add(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
-        let is_definition = text(object, "type").as_deref() == Some("marking-definition");
-        let Some(id) = text(object, "id").filter(|_| is_definition) else { return };
+        if text(object, "type").as_deref() != Some("marking-definition") {
+            return;
+        }
+        let Some(id) = text(object, "id") else { return };
+
         let mut own_warnings = Vec::new();
         let mut stated = read(object, &id, &mut own_warnings);
-        match self.answers.get(&*id).filter(|_| is_unreadable(&stated)) {
-            Some(answer) => (stated.held, stated.tlp) = (None, stated.tlp.max(Some(*answer))),
-            None => warnings.append(&mut own_warnings),
+        if let Some(answer) = self.answers.get(&*id)
+            && is_unreadable(&stated)
+        {
+            // A reviewer has said what the definition means.
+            stated.held = None;
+            stated.tlp = stated.tlp.max(Some(*answer));
+        } else {
+            warnings.append(&mut own_warnings);
         }
+
         // If an id is defined twice, both definitions apply.
         let known = self.known.entry(id.into_owned()).or_default();
         *known = known.and(&stated);
@@ -55,21 +64,35 @@ impl MarkingDefinitions {
 
     /// Resolves a marking reference. A missing definition could mean anything, so it holds the object for review.
     pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
-        let stated = self.known.get(id).cloned().unwrap_or_else(|| {
-            let answered =
-                || self.answers.get(id).map(|tlp| StatedHandling { tlp: Some(*tlp), ..StatedHandling::default() });
-            let ignored = || self.ignores_missing.then(StatedHandling::default);
-            let stated = well_known::meaning(id).or_else(answered).or_else(ignored).unwrap_or_else(|| {
-                warnings.push(Warning::MissingDefinition { id: printable(id) });
-                StatedHandling::held()
-            });
-            self.known.insert(id.to_owned(), stated.clone());
-            stated
-        });
+        let stated = match self.known.get(id) {
+            Some(stated) => stated.clone(),
+            None => {
+                let stated = self.resolve_missing(id, warnings);
+                self.known.insert(id.to_owned(), stated.clone());
+                stated
+            }
+        };
+
         if is_unreadable(&stated) {
             self.unreadable.insert(id.to_owned());
         }
         stated
+    }
+
+    /// The meaning of a definition that was not added.
+    fn resolve_missing(&self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+        if let Some(stated) = well_known::meaning(id) {
+            return stated;
+        }
+        if let Some(tlp) = self.answers.get(id) {
+            return StatedHandling { tlp: Some(*tlp), ..StatedHandling::default() };
+        }
+        if self.ignores_missing {
+            return StatedHandling::default();
+        }
+
+        warnings.push(Warning::MissingDefinition { id: printable(id) });
+        StatedHandling::held()
     }
 
     /// The ids of the definitions that have held an object for review since the last call.
@@ -86,40 +109,56 @@ fn is_unreadable(stated: &StatedHandling) -> bool {
 /// Combines a definition's content with the meaning of its well-known id, so that TLP:RED cannot be redefined as white.
 fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let place = format!("marking definition {}", printable(id));
-    let mut reading = LabelCollector::new(&place, warnings);
+    let mut labels = LabelCollector::new(&place, warnings);
+
     let meaning = well_known::meaning(id);
     // Skip the built-in terms of use, because the definition has the exact wording.
     if let Some(stated) = &meaning {
-        reading.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
+        labels.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
     }
+
+    // The name can be a label itself, or a phrase such as "do not share".
     let name = text(definition, "name").unwrap_or_default();
-    let named = Label::of_text(&name);
-    if matches!(named, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
-        reading.label(named, &name);
+    let name_label = Label::of_text(&name);
+    if matches!(name_label, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
+        labels.label(name_label, &name);
     } else if definition.get("definition").is_some() && asks(signs::in_text(&name)) {
-        reading.label(Label::Held(HeldReason::UnknownLabel), &name);
+        labels.label(Label::Held(HeldReason::UnknownLabel), &name);
     }
+
+    // OpenCTI puts labels that STIX cannot define into a property of its own.
     match definition.get(OPENCTI_LABEL).map(Value::text) {
-        Some(Some(label)) => reading.text(&label),
-        Some(None) => reading.malformed(OPENCTI_LABEL),
+        Some(Some(label)) => labels.text(&label),
+        Some(None) => labels.malformed(OPENCTI_LABEL),
         None => {}
     }
-    let content = text(definition, "definition_type").map(|kind| read_content(definition, &kind, &name, &mut reading));
-    let extensions = properties(definition.get("extensions")).filter(|(key, _)| *key != OPENCTI_EXTENSION);
-    let extensions: Vec<bool> = extensions.map(|(key, value)| read_extension(key, value, &mut reading)).collect();
-    let is_understood = match extensions.is_empty() {
-        true => content == Some(true) || meaning.is_some(),
-        false => extensions.iter().all(|is_understood| *is_understood),
+
+    let is_content_understood = match text(definition, "definition_type") {
+        Some(kind) => read_content(definition, &kind, &name, &mut labels),
+        None => false,
     };
-    if !is_understood {
-        reading.add(&StatedHandling::held());
-        reading.warn(Warning::UnknownDefinition { id: printable(id) });
+
+    let mut has_extensions = false;
+    let mut are_extensions_understood = true;
+    for (key, extension) in properties(definition.get("extensions")) {
+        if key != OPENCTI_EXTENSION {
+            has_extensions = true;
+            are_extensions_understood &= read_extension(key, extension, &mut labels);
+        }
     }
-    reading.finish()
+
+    // An unknown definition could mean anything, so it holds its objects for review.
+    let is_understood =
+        if has_extensions { are_extensions_understood } else { is_content_understood || meaning.is_some() };
+    if !is_understood {
+        labels.add(&StatedHandling::held());
+        labels.warn(Warning::UnknownDefinition { id: printable(id) });
+    }
+    labels.finish()
 }
 
 /// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.
-fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut LabelCollector<'_>) -> bool {
+fn read_content(definition: &Value<'_>, kind: &str, name: &str, labels: &mut LabelCollector<'_>) -> bool {
     let content = match definition.get("definition") {
         Some(content) => {
             let member = content.fields().find(|(key, _)| key.eq_ignore_ascii_case(kind));
@@ -127,20 +166,22 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut La
         }
         None => (!name.is_empty()).then(|| name.into()),
     };
+
     match (kind.to_ascii_lowercase().as_str(), content) {
-        ("tlp", Some(colour)) => reading.label(Label::of_colour(without_scheme(&colour, "tlp:")), &colour),
-        ("pap", Some(colour)) => read_pap(&colour, reading),
+        ("tlp", Some(colour)) => labels.label(Label::of_colour(without_scheme(&colour, "tlp:")), &colour),
+        ("pap", Some(colour)) => read_pap(&colour, labels),
         ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
-        ("statement", Some(text)) => read_statement(&text, reading),
+        ("statement", Some(text)) => read_statement(&text, labels),
         _ => return false,
     }
     true
 }
 
 /// Reads a statement as a label, or as terms of use that may contain restriction hints.
-fn read_statement(text: &str, reading: &mut LabelCollector<'_>) {
+fn read_statement(text: &str, labels: &mut LabelCollector<'_>) {
     /// Minimum words for a statement to count as a sentence rather than a mistyped label.
     const SENTENCE_WORDS_MIN: usize = 4;
+
     let signs = signs::in_text(text);
     let is_sentence = text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some();
     let is_prose = match Label::of_tag(text) {
@@ -149,13 +190,22 @@ fn read_statement(text: &str, reading: &mut LabelCollector<'_>) {
         _ => false,
     };
     if !is_prose {
-        return reading.text(text);
+        return labels.text(text);
     }
-    let mut terms = StatedHandling { floor: signs.suspected.filter(|_| !asks(signs)), ..StatedHandling::default() };
-    terms.add_term(text);
-    reading.add(&terms);
-    let held = asks(signs).then_some(Label::Held(HeldReason::UnknownLabel));
-    signs.restrictions().into_iter().chain(held).for_each(|label| reading.label(label, text));
+
+    let is_unclear = asks(signs);
+    let floor = if is_unclear { None } else { signs.suspected };
+    let mut handling = StatedHandling { floor, ..StatedHandling::default() };
+    handling.add_term(text);
+    labels.add(&handling);
+
+    // Terms of use can also state a restriction in words, or hint at one that a person has to judge.
+    for label in signs.restrictions() {
+        labels.label(label, text);
+    }
+    if is_unclear {
+        labels.label(Label::Held(HeldReason::UnknownLabel), text);
+    }
 }
 
 /// Whether a phrase such as "do not share" needs review. The marked objects' labels are unknown here, so assume TLP:GREEN.
@@ -164,12 +214,14 @@ fn asks(signs: RestrictionSigns) -> bool {
 }
 
 /// Reads a marking extension, and returns whether it was understood.
-fn read_extension(key: &str, extension: &Value<'_>, reading: &mut LabelCollector<'_>) -> bool {
+fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<'_>) -> bool {
     match key {
-        TLP_2_EXTENSION => text(extension, "tlp_2_0").map(|it| reading.label(Label::of_colour(&it), &it)).is_some(),
-        PAP_EXTENSION => text(extension, "pap").map(|colour| read_pap(&colour, reading)).is_some(),
+        TLP_2_EXTENSION => text(extension, "tlp_2_0")
+            .map(|colour_name| labels.label(Label::of_colour(&colour_name), &colour_name))
+            .is_some(),
+        PAP_EXTENSION => text(extension, "pap").map(|colour| read_pap(&colour, labels)).is_some(),
         IEP_2_EXTENSION => {
-            iep::read_policy(extension, reading);
+            iep::read_policy(extension, labels);
             true
         }
         acs::EXTENSION => acs::is_public(extension),
@@ -177,8 +229,8 @@ fn read_extension(key: &str, extension: &Value<'_>, reading: &mut LabelCollector
     }
 }
 
-fn read_pap(colour: &str, reading: &mut LabelCollector<'_>) {
-    reading.label(Label::of_tag(&format!("PAP:{}", without_scheme(colour, "pap:"))), colour);
+fn read_pap(colour: &str, labels: &mut LabelCollector<'_>) {
+    labels.label(Label::of_tag(&format!("PAP:{}", without_scheme(colour, "pap:"))), colour);
 }
 
 fn without_scheme<'t>(label: &'t str, scheme: &str) -> &'t str {

@@ -16,6 +16,7 @@ mod intake;
 mod lattice;
 mod links;
 mod meanings;
+mod object_analysis;
 mod object_markings;
 mod pap;
 mod pattern;
@@ -73,35 +74,45 @@ pub(crate) fn is_stix(document: &Value<'_>) -> bool {
     text("type") == "bundle" || text("id").contains("--") || text("type").is_empty() && envelope(first).is_some()
 }
 
+/// Reads the marking that each object of a document states, and that of each property with a granular marking.
 pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let objects = objects_of(document)?;
     let mut warnings = Vec::new();
+
+    // Read all definitions first, because an object may refer to one that comes after it.
     let mut definitions = MarkingDefinitions::default();
-    objects.iter().for_each(|object| definitions.add(object, &mut warnings));
-    let alone = matches!(objects, [object] if std::ptr::eq(object, document));
-    let mut marked = MarkedDocument {
+    for object in objects {
+        definitions.add(object, &mut warnings);
+    }
+
+    // A single object's marking is that of its document. A bundle has none of its own.
+    let is_single_object = matches!(objects, [object] if std::ptr::eq(object, document));
+    let mut result = MarkedDocument {
         format: "STIX",
-        name: if alone { object_name(document) } else { format!("bundle of {}", objects.len()) },
+        name: if is_single_object { object_name(document) } else { format!("bundle of {}", objects.len()) },
         marking: None,
         elements: Vec::new(),
         warnings: Vec::new(),
     };
+
     for object in objects {
         let name = object_name(object);
         let markings = ObjectMarkings::of(object, &name, &mut definitions, &mut warnings);
         let whole = markings.at(&[])?;
-        if alone {
-            marked.marking = Some(whole);
+        if is_single_object {
+            result.marking = Some(whole);
         } else {
-            marked.elements.push(MarkedElement { name: name.clone(), marking: whole });
+            result.elements.push(MarkedElement { name: name.clone(), marking: whole });
         }
+
         for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
             let name = format!("{name} {}", printable(&selector::text(selector)));
-            marked.elements.push(MarkedElement { name, marking: markings.at(selector)? });
+            result.elements.push(MarkedElement { name, marking: markings.at(selector)? });
         }
     }
-    marked.warnings = warnings;
-    Ok(marked)
+
+    result.warnings = warnings;
+    Ok(result)
 }
 
 fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {

@@ -19,14 +19,19 @@ pub(super) struct ObjectMarkings {
 }
 
 impl ObjectMarkings {
+    /// Reads all markings that an object states. A malformed one holds it for review. `name` identifies the object
+    /// in warnings.
     pub(super) fn of(
         object: &Value<'_>,
         name: &str,
         definitions: &mut MarkingDefinitions,
         warnings: &mut Vec<Warning>,
     ) -> Self {
-        let named = named_markings(object, definitions, warnings);
+        let referenced = named_markings(object, definitions, warnings);
         let granular = granular_markings(object, definitions, warnings);
+
+        // A granular marking whose selector matches nothing gets the empty selector, and so applies to the whole
+        // object.
         let mut parts: BTreeMap<Selector, StatedHandling> = BTreeMap::new();
         for (stated, text) in granular.iter().flatten() {
             let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
@@ -36,28 +41,36 @@ impl ObjectMarkings {
             let part = parts.entry(selector.unwrap_or_default()).or_default();
             *part = part.and(stated);
         }
-        let mut nested = NestedMarkingReader { definitions, warnings, name, found: BTreeMap::new() };
-        nested.read(object);
-        let mut nested = nested.found;
-        let whole = nested.remove(&Selector::new()).unwrap_or_default();
+
+        // Some producers also put markings into extensions and custom properties.
+        let mut nested_reader = NestedMarkingReader { definitions, warnings, name, found: BTreeMap::new() };
+        nested_reader.read(object);
+        let mut nested = nested_reader.found;
+        let nested_for_object = nested.remove(&Selector::new()).unwrap_or_default();
         for (selector, stated) in nested {
             let part = parts.entry(selector).or_default();
             *part = part.and(&stated);
         }
-        let mut reading = LabelCollector::new(name, warnings);
-        named.iter().flatten().for_each(|stated| reading.add(stated));
-        match object.get("labels").map(texts) {
-            Some(Some(labels)) => labels.iter().for_each(|label| reading.tag(label)),
-            Some(None) => reading.malformed("labels"),
-            None => {}
+
+        // The marking of the whole object comes from its marking references, and from tags in `labels`.
+        let mut collector = LabelCollector::new(name, warnings);
+        for stated in referenced.as_deref().unwrap_or_default() {
+            collector.add(stated);
         }
-        if named.is_none() {
-            reading.malformed("object_marking_refs");
+        if let Some(list) = object.get("labels") {
+            match texts(list) {
+                Some(labels) => labels.iter().for_each(|label| collector.tag(label)),
+                None => collector.malformed("labels"),
+            }
+        }
+
+        if referenced.is_none() {
+            collector.malformed("object_marking_refs");
         }
         if granular.is_none() {
-            reading.malformed("granular_markings");
+            collector.malformed("granular_markings");
         }
-        Self { whole: reading.finish().and(&whole), parts }
+        Self { whole: collector.finish().and(&nested_for_object), parts }
     }
 
     /// The effective marking at `path`: the object's, plus all granular markings along the path.
@@ -86,16 +99,21 @@ fn granular_markings(
 ) -> Option<Vec<(StatedHandling, String)>> {
     let mut selected = Vec::new();
     let Some(list) = object.get("granular_markings") else { return Some(selected) };
-    list.is_array().then_some(())?;
+    if !list.is_array() {
+        return None;
+    }
+
     for marking in list.members() {
         let selectors = texts(marking.get("selectors")?)?;
         if selectors.is_empty() || selected.len() + selectors.len() > SELECTORS_MAX {
             return None;
         }
+
         let stated = match marking.get("marking_ref") {
             Some(id) => definitions.resolve(&id.text()?, warnings),
             // A granular marking of language alone.
-            None => marking.get("lang").map(|_| StatedHandling::default())?,
+            None if marking.get("lang").is_some() => StatedHandling::default(),
+            None => return None,
         };
         selected.extend(selectors.into_iter().map(|selector| (stated.clone(), selector)));
     }
@@ -106,7 +124,10 @@ fn granular_markings(
 pub(super) const SELECTORS_MAX: usize = 1024;
 
 fn texts(list: &Value<'_>) -> Option<Vec<String>> {
-    list.is_array().then(|| list.members().map(|member| Some(member.text()?.into_owned())).collect())?
+    if !list.is_array() {
+        return None;
+    }
+    list.members().map(|member| Some(member.text()?.into_owned())).collect()
 }
 
 /// Properties in which OpenCTI limits an object to some organisations or users, with or without the prefix `x_opencti_`.
@@ -143,6 +164,8 @@ impl NestedMarkingReader<'_> {
             for (key, value) in value.fields() {
                 self.property(key, value, path, scope);
             }
+
+            // A marking inside an attached file applies to that file alone.
             let is_files = key.ends_with("files") && scope.is_empty() && !path.contains(&"");
             for (index, member) in value.members().enumerate().filter(|(_, member)| member.kind != Kind::Scalar) {
                 let file = || path.iter().map(|key| Step::Key((*key).to_owned())).chain([Step::Index(index)]);

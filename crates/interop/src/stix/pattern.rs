@@ -76,16 +76,16 @@ struct Parser<'t> {
 /// Each rule returns `None` at a syntax error or a limit. Terms return whether they restrict what matches.
 impl<'t> Parser<'t> {
     /// Comparisons or observations, joined by operators.
-    fn expression(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
+    fn expression(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
         let mut restricts = false;
         let mut is_joined = false;
         let mut conjunct = false;
         loop {
-            let term = self.term(is_inside, depth)?;
+            let term = self.term(is_in_brackets, depth)?;
             self.pattern.is_conjunction |= is_joined && conjunct && term;
             conjunct = term || (is_joined && conjunct);
             restricts |= term;
-            is_joined = self.keyword("AND") || (!is_inside && self.keyword("FOLLOWEDBY"));
+            is_joined = self.keyword("AND") || (!is_in_brackets && self.keyword("FOLLOWEDBY"));
             if !is_joined {
                 if !self.keyword("OR") {
                     return Some(restricts);
@@ -95,17 +95,24 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn term(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
+    fn term(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
         let restricts = if self.symbol("(") {
             self.within(depth < DEPTH_MAX, PatternLimit::Depth)?;
-            self.expression(is_inside, depth + 1).filter(|_| self.symbol(")"))?
-        } else if is_inside {
+            let restricts = self.expression(is_in_brackets, depth + 1)?;
+            self.expect_symbol(")")?;
+            restricts
+        } else if is_in_brackets {
             self.comparison()?
         } else {
-            self.symbol("[").then(|| self.expression(true, depth))?.filter(|_| self.symbol("]"))?
+            self.expect_symbol("[")?;
+            let restricts = self.expression(true, depth)?;
+            self.expect_symbol("]")?;
+            restricts
         };
-        while !is_inside && self.qualifier()? {
-            (self.pattern.has_other_terms, self.pattern.is_conjunction) = (true, true);
+
+        while !is_in_brackets && self.qualifier()? {
+            self.pattern.has_other_terms = true;
+            self.pattern.is_conjunction = true;
         }
         Some(restricts)
     }
@@ -114,16 +121,27 @@ impl<'t> Parser<'t> {
     fn qualifier(&mut self) -> Option<bool> {
         let forms = [("WITHIN", "SECONDS"), ("REPEATS", "TIMES"), ("START", "STOP")];
         let Some((_, end)) = forms.into_iter().find(|(start, _)| self.keyword(start)) else { return Some(false) };
-        self.literal().filter(|_| self.keyword(end))?;
-        if end == "STOP" { self.literal().map(|_| true) } else { Some(true) }
+
+        self.literal()?;
+        if !self.keyword(end) {
+            return None;
+        }
+        if end == "STOP" {
+            self.literal()?;
+        }
+        Some(true)
     }
 
+    /// Parses a comparison such as `url:value = 'x'`, and records the values that it looks for.
+    /// Returns whether it narrows what the pattern matches, or `None` at a syntax error or a limit.
     fn comparison(&mut self) -> Option<bool> {
         let is_absence = self.keyword("NOT");
         if self.keyword("EXISTS") || is_absence {
             self.pattern.has_other_terms = true;
-            return self.path().map(|_| true);
+            self.path()?;
+            return Some(true);
         }
+
         let (type_name, property) = self.path()?;
         let is_negated = self.keyword("NOT");
         let (is_equality, values) = if self.keyword("IN") {
@@ -137,29 +155,43 @@ impl<'t> Parser<'t> {
         } else {
             return None;
         };
+
+        // Only an equality names a value that can be searched for or blocked.
         if is_negated || !is_equality {
             self.pattern.has_other_terms = true;
-        } else if property.ends_with("_ref.type") || property.ends_with("_refs.type") {
+            return Some(true);
+        }
+
+        // Testing the type of a referenced object adds nothing to testing its value.
+        if property.ends_with("_ref.type") || property.ends_with("_refs.type") {
             return Some(false);
-        } else {
-            self.pattern.is_disjunction |= values.len() > 1;
-            // Truncate the path, which occurs once in the text but is copied for each value.
-            let short = |text: &str| text.chars().take(PATH_CHARS_MAX).collect::<String>();
-            let comparison = |value| Comparison { type_name: short(type_name), property: short(&property), value };
-            self.pattern.comparisons.extend(values.into_iter().map(comparison));
+        }
+
+        self.pattern.is_disjunction |= values.len() > 1;
+        // Truncate the path, which occurs once in the text but is copied for each value.
+        let truncate = |text: &str| text.chars().take(PATH_CHARS_MAX).collect::<String>();
+        for value in values {
+            self.pattern.comparisons.push(Comparison {
+                type_name: truncate(type_name),
+                property: truncate(&property),
+                value,
+            });
         }
         Some(true)
     }
 
     fn path(&mut self) -> Option<(&'t str, String)> {
         self.rest = self.rest.trim_start();
-        let type_name = self.run(is_name).filter(|_| self.symbol(":"))?;
+        let type_name = self.run(is_name)?;
+        self.expect_symbol(":")?;
+
         let mut steps = String::new();
         loop {
             self.rest = self.rest.trim_start();
             steps += &if self.rest.starts_with('\'') { self.quoted()? } else { self.run(is_name)?.to_owned() };
             while self.symbol("[") {
-                self.run(|c| c.is_ascii_digit() || "*+-".contains(c)).filter(|_| self.symbol("]"))?;
+                self.run(|c| c.is_ascii_digit() || "*+-".contains(c))?;
+                self.expect_symbol("]")?;
             }
             if !self.symbol(".") {
                 return Some((type_name, steps));
@@ -170,22 +202,28 @@ impl<'t> Parser<'t> {
 
     fn set(&mut self) -> Option<Vec<String>> {
         let mut values = Vec::new();
-        self.symbol("(").then_some(())?;
+        self.expect_symbol("(")?;
         while !self.symbol(")") {
-            (values.is_empty() || self.symbol(",")).then_some(())?;
+            if !values.is_empty() {
+                self.expect_symbol(",")?;
+            }
             values.push(self.literal()?);
         }
         Some(values)
     }
 
     fn within(&mut self, is_within: bool, limit: PatternLimit) -> Option<()> {
-        self.exceeded = self.exceeded.or((!is_within).then_some(limit));
-        is_within.then_some(())
+        if !is_within {
+            self.exceeded.get_or_insert(limit);
+            return None;
+        }
+        Some(())
     }
 
     fn literal(&mut self) -> Option<String> {
         self.values += 1;
         self.within(self.values <= VALUES_MAX, PatternLimit::Values)?;
+
         self.rest = self.rest.trim_start();
         // Timestamps, hexadecimal and binary constants.
         let typed = self.rest.strip_prefix(['t', 'h', 'b']).filter(|rest| rest.starts_with('\''));
@@ -193,6 +231,7 @@ impl<'t> Parser<'t> {
         if self.rest.starts_with('\'') {
             return self.quoted();
         }
+
         let word = ["true", "false"].into_iter().find(|word| self.keyword(word));
         let number = || self.run(|c| c.is_ascii_digit() || "+-.".contains(c)).filter(|it| it.parse::<f64>().is_ok());
         word.or_else(number).map(str::to_owned)
@@ -222,14 +261,23 @@ impl<'t> Parser<'t> {
     }
 
     fn symbol(&mut self, symbol: &str) -> bool {
-        self.rest.trim_start().strip_prefix(symbol).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.trim_start().strip_prefix(symbol) else { return false };
+        self.rest = rest;
+        true
+    }
+
+    fn expect_symbol(&mut self, symbol: &str) -> Option<()> {
+        if self.symbol(symbol) { Some(()) } else { None }
     }
 
     fn keyword(&mut self, word: &str) -> bool {
-        let rest = self.rest.trim_start();
-        let is_there = rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
-        let after = rest.get(word.len()..).filter(|after| is_there && !after.starts_with(is_name));
-        after.map(|after| self.rest = after).is_some()
+        let Some((start, rest)) = self.rest.trim_start().split_at_checked(word.len()) else { return false };
+        if !start.eq_ignore_ascii_case(word) || rest.starts_with(is_name) {
+            return false;
+        }
+
+        self.rest = rest;
+        true
     }
 }
 

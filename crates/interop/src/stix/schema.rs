@@ -15,13 +15,16 @@ use crate::json::{is_derived, keys};
 pub(super) struct StixSchema;
 
 impl Schema for StixSchema {
+    /// The roles of a field, by where it lies: in a derived unit, in the bundle itself, or in one of its objects.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let outermost = keys(field).next().unwrap_or_default();
         let last = keys(field).next_back().unwrap_or_default();
         if is_derived(field) {
             return of_derived(last);
         }
-        let Some(property) = keys(field).nth(1).filter(|_| outermost == "objects") else {
+
+        let ("objects", Some(property)) = (outermost, keys(field).nth(1)) else {
+            // The field belongs to the bundle itself.
             return match (outermost, last) {
                 (CREATOR, "name") => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::PUBLIC,
                 (CREATOR, _) => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_ID | identifier(),
@@ -29,6 +32,7 @@ impl Schema for StixSchema {
                 _ => FieldRoles::NONE,
             };
         };
+
         let roles = of_property(unit, property, field);
         let is_creator =
             unit.type_name == CREATOR_PROPERTY || (unit.kind, &*unit.type_name) == (UnitKind::Other, "identity");
@@ -59,7 +63,7 @@ impl Schema for StixSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        (unit.kind == UnitKind::Attribute).then(|| by_key(unit, "value")).flatten()
+        if unit.kind == UnitKind::Attribute { by_key(unit, "value") } else { None }
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
@@ -73,7 +77,7 @@ impl Schema for StixSchema {
 
     fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
         // Dictionaries, such as environment variables and header fields.
-        field.path.get(3..).filter(|_| !is_derived(field)).unwrap_or_default()
+        if is_derived(field) { &[] } else { field.path.get(3..).unwrap_or_default() }
     }
 }
 
@@ -93,16 +97,21 @@ fn of_derived(key: &str) -> FieldRoles {
     }
 }
 
+/// The roles of a field in the top-level `property` of a STIX object. They tell policy what it may redact, and
+/// search what to index.
 pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
     let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
     let type_name = unit.type_name.as_str();
+
     match property {
         "type" | "id" | "spec_version" | "object_marking_refs" | "granular_markings" => structure | identifier(),
         "created" | "revoked" => structure,
         "modified" => structure | FieldRoles::MODIFIED,
+
         // Terms of use must stay with what they govern.
         _ if type_name == "marking-definition" => structure | FieldRoles::PUBLIC,
+
         "labels" if unit.kind == UnitKind::Tag => {
             FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(type_name == OBJECT_LABEL) | FieldRoles::DESCRIPTION
         }
@@ -113,19 +122,25 @@ pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> Fie
             "attack-pattern" | "course-of-action" | "vulnerability" | "location" => FieldRoles::PLAIN,
             _ => FieldRoles::PLAIN | FieldRoles::NAME | FieldRoles::DESCRIPTION,
         },
+
+        // Texts, and who wrote them.
         "description" => prose | FieldRoles::COMMENT,
         "content" => prose | FieldRoles::BODY,
         "abstract" | "explanation" | "objective" | "goals" | "contents" | "body" => prose,
         "authors" | "contact_information" => FieldRoles::ATTRIBUTION | FieldRoles::PROSE,
         "external_references" => FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(is_key(field, "description")),
+
         "first_seen" | "first_observed" | "start_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
         "last_seen" | "last_observed" | "stop_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
         "payload_bin" => FieldRoles::PLAIN | FieldRoles::ATTACHMENT,
+
         // The indicator values in these properties are extracted into separate units.
         "pattern" | "value" | "objects" => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
         "account_login" | "user_id" | "display_name" | "credential" | "path" | "command_line" => {
             FieldRoles::PLAIN | FieldRoles::PROSE | FieldRoles::NAME
         }
+
+        // All others are judged by the form of their name. Custom properties and extensions have no role.
         _ if property.starts_with("x_") => FieldRoles::NONE,
         _ if property.ends_with("_ref") || property.ends_with("_refs") => FieldRoles::PLAIN | identifier(),
         _ if property.ends_with("_types") || VOCABULARIES.contains(&property) => {

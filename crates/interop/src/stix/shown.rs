@@ -36,39 +36,50 @@ pub(crate) fn each_object(
     defaults: DefaultTlpMode,
     mut visit: impl FnMut(&Value<'_>, Marking),
 ) -> Result<Vec<Loss>, RebuildError> {
-    let own = own_markings(view);
+    let object_markings = own_markings(view);
     let mut labeller = match defaults {
         DefaultTlpMode::Written => RedPapLabeller::of(view)?,
         DefaultTlpMode::Implied => None,
     };
 
-    let mut invalid = BTreeMap::<String, usize>::new();
+    let mut invalid_counts = BTreeMap::<String, usize>::new();
     json::each_member(view.units(), &[OBJECTS], |member| {
-        let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
-        let marking = own.get(&member.step).unwrap_or(&member.marking);
-        let repaired = repair(&object, marking, view.is_full(), defaults);
-        let repaired = repaired.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
-        let object = repaired.map_err(RebuildError::Value)?.unwrap_or(object);
+        let mut object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+        let marking = object_markings.get(&member.step).unwrap_or(&member.marking);
 
-        let labelled = labeller.as_mut().and_then(|it| it.label(&object, marking, &granular_definitions(&object)));
-        let labelled = labelled.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
-        let object = labelled.map_err(RebuildError::Value)?.unwrap_or(object);
+        // Redaction may have removed required properties, and the marking may be stricter than the object says.
+        let repaired = repair(&object, marking, view.is_full(), defaults);
+        if let Some(text) = &repaired {
+            object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
+        }
+
+        let labelled = match &mut labeller {
+            Some(labeller) => labeller.label(&object, marking, &granular_definitions(&object)),
+            None => None,
+        };
+        if let Some(text) = &labelled {
+            object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
+        }
 
         match (validate(&object), text(&object, "type")) {
             // Earlier releases accepted patterns of any size, so pass them through unparsed.
             (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
-            (Err(_), Some(type_name)) => *invalid.entry(crate::labelling::printable(&type_name)).or_default() += 1,
+            (Err(_), Some(type_name)) => {
+                *invalid_counts.entry(crate::labelling::printable(&type_name)).or_default() += 1
+            }
             // Report no loss for a withheld creator, since that would reveal its existence.
             (Err(_), None) => {}
         }
         Ok(())
     })?;
 
+    // If any object was labelled PAP:RED above, the definition of that label must go with it.
     if let Some((definition, marking)) = labeller.and_then(RedPapLabeller::into_definition) {
         visit(&json::parse(definition.as_bytes()).map_err(RebuildError::Value)?, marking);
     }
+
     let loss = |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
-    Ok(invalid.into_iter().map(loss).collect())
+    Ok(invalid_counts.into_iter().map(loss).collect())
 }
 
 /// Rebuilds the document of a view. A complete copy is identical to what was published.
@@ -79,6 +90,8 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         objects.extend([if count == 0 { "" } else { "," }, object]);
         count += 1;
     };
+
+    // Only a redacted copy needs its objects repaired and validated.
     if view.is_full() {
         json::each_member(view.units(), &[OBJECTS], |member| {
             push(&member.json);
@@ -87,23 +100,25 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     } else {
         each_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
+
+    // Keep the shape in which the document was published, if the remaining objects allow it.
     let container = view.units().of_kind(UnitKind::Container).next();
     let has_shape = |shape: DocumentShape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
-    Ok(match count {
-        1 if has_shape(DocumentShape::Object) => objects,
-        1.. if has_shape(DocumentShape::List) => format!("[{objects}]"),
-        _ => {
-            let header = header(view)?;
-            let header = json::parse(&header).map_err(RebuildError::Value)?;
-            let mut bundle = ObjectEditor::of(&header);
-            // STIX has no empty lists.
-            if count > 0 {
-                bundle.set(OBJECTS, format!("[{objects}]"));
-            }
-            bundle.finish()
-        }
+    if count == 1 && has_shape(DocumentShape::Object) {
+        return Ok(objects.into_bytes());
     }
-    .into_bytes())
+    if count > 0 && has_shape(DocumentShape::List) {
+        return Ok(format!("[{objects}]").into_bytes());
+    }
+
+    let empty_bundle_json = header(view)?;
+    let empty_bundle = json::parse(&empty_bundle_json).map_err(RebuildError::Value)?;
+    let mut bundle = ObjectEditor::of(&empty_bundle);
+    // STIX has no empty lists.
+    if count > 0 {
+        bundle.set(OBJECTS, format!("[{objects}]"));
+    }
+    Ok(bundle.finish().into_bytes())
 }
 
 /// The bundle without its objects.
@@ -142,40 +157,59 @@ fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
 /// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
 fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
     let type_name = text(object, "type")?;
+
+    // Each change is a key with its new JSON, or with `None` to remove it.
     let mut changes = Vec::new();
     let mut granular = granular_definitions(object);
+
     if !is_full {
-        let is_family = object.get("is_family").is_none_or(|flag| flag.raw == "true") && type_name == "malware";
-        let needs = |key: &&str| is_essential(&type_name, key) || (*key == "name" && is_family);
-        let missing = ["name", "content"].into_iter().filter(|key| object.get(key).is_none()).filter(needs);
-        changes.extend(missing.map(|key| (key, Some(quoted(WITHHELD)))));
+        for key in ["name", "content"] {
+            if needs_placeholder(object, &type_name, key) {
+                changes.push((key, Some(quoted(WITHHELD))));
+            }
+        }
+
+        // STIX forbids an empty report, so one whose members are all withheld refers to itself.
         if matches!(&*type_name, "report" | "grouping") && object.get("object_refs").is_none() {
             changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
         }
+
+        // Selectors may point at properties that are withheld.
         if let Some(list) = object.get("granular_markings") {
-            let entries: Vec<_> = list.members().filter_map(|entry| reselected(object, &entry)).collect();
-            granular = entries.iter().filter_map(|(id, _)| id.clone()).collect();
-            let entries: Vec<_> = entries.into_iter().map(|(_, entry)| entry).collect();
-            changes.push(("granular_markings", (!entries.is_empty()).then(|| format!("[{}]", entries.join(",")))));
+            granular.clear();
+            let mut entries = Vec::new();
+            for (definition_id, entry) in list.members().filter_map(|entry| reselected(object, &entry)) {
+                granular.extend(definition_id);
+                entries.push(entry);
+            }
+            let new_list = if entries.is_empty() { None } else { Some(format!("[{}]", entries.join(","))) };
+            changes.push(("granular_markings", new_list));
         }
     }
+
     let needs_label =
         type_name != "marking-definition" && (defaults == DefaultTlpMode::Written || !marking.tlp_is_default);
-    if needs_label {
-        changes
-            .extend(relabelled(object, &type_name, marking, &granular).map(|ids| ("object_marking_refs", Some(ids))));
+    if needs_label && let Some(references) = relabelled(object, &type_name, marking, &granular) {
+        changes.push(("object_marking_refs", Some(references)));
     }
+
     if changes.is_empty() {
         return None;
     }
-    let mut edited = ObjectEditor::of(object);
+    let mut editor = ObjectEditor::of(object);
     for (key, value) in changes {
         match value {
-            Some(value) => edited.set(key, value),
-            None => edited.remove(key),
+            Some(value) => editor.set(key, value),
+            None => editor.remove(key),
         }
     }
-    Some(edited.finish())
+    Some(editor.finish())
+}
+
+/// Whether an object lacks the property `key`, although STIX requires it. Malware needs a name only if it is a family.
+fn needs_placeholder(object: &Value<'_>, type_name: &str, key: &str) -> bool {
+    let is_family = type_name == "malware" && object.get("is_family").is_none_or(|flag| flag.raw == "true");
+    object.get(key).is_none() && (is_essential(type_name, key) || (key == "name" && is_family))
 }
 
 fn granular_definitions(object: &Value<'_>) -> Vec<String> {
@@ -187,14 +221,15 @@ fn granular_definitions(object: &Value<'_>) -> Vec<String> {
 /// selector for a list member is widened to the whole list.
 fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
     let selectors = strings(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
-    let kept = selectors.filter_map(|mut steps| {
+    let remaining = selectors.filter_map(|mut steps| {
         steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());
         (!steps.is_empty() && selector::points_into(object, &steps)).then(|| quoted(&selector::text(&steps)))
     });
-    let kept = Vec::from_iter(BTreeSet::from_iter(kept));
+    let remaining = Vec::from_iter(BTreeSet::from_iter(remaining));
+
     let mut edited = ObjectEditor::of(entry);
-    edited.set("selectors", format!("[{}]", kept.join(",")));
-    (!kept.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
+    edited.set("selectors", format!("[{}]", remaining.join(",")));
+    (!remaining.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
 }
 
 /// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
@@ -205,6 +240,7 @@ fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: 
     if whole.is_some() && whole.max(granular.iter().filter_map(|id| colour_of(id)).max()) >= Some(tlp) {
         return None;
     }
+
     let is_2_1 = object.get("spec_version").is_some_and(|it| it.raw == "\"2.1\"") || is_observable(type_name);
     ids.retain(|id| colour_of(id).is_none());
     ids.push(id_of_colour(tlp, is_2_1).into());

@@ -7,8 +7,9 @@ use jiff::Timestamp;
 
 use super::document::{DocumentHeader, ObjectEditor, StixDocument};
 use super::lattice::restriction;
+use super::object_analysis::ObjectAnalysis;
 use super::stored::{OutsideObject, OutsideObjects};
-use super::survey::{MarkingAnalysis, ObjectAnalysis};
+use super::survey::MarkingAnalysis;
 use super::validate::{InvalidStixObject, TIMES, count_values, text, time, validate};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX};
 use crate::format::Warning;
@@ -46,6 +47,25 @@ impl<'f> LineCounter<'f> {
 /// The offset of an object that causes its file to be rejected, and the reason.
 type InvalidObjectAt = (usize, String);
 
+/// The result of validating each object of a document.
+#[derive(Default)]
+struct ValidationResults {
+    faults: Vec<InvalidObjectAt>,
+    /// For each fault, its entry in the header, as JSON.
+    header_entries: Vec<String>,
+    /// The new text of objects by position: a repaired object, or an empty text for an invalid one.
+    edits: BTreeMap<usize, String>,
+    /// Whether there is a valid object other than a definition.
+    has_content: bool,
+}
+
+/// Whether the invalid objects of a document can be left out.
+enum SkipVerdict {
+    Safe,
+    /// The skipped object with this index could restrict others.
+    CouldRestrict(usize),
+}
+
 /// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
 /// how its times are written is repaired.
 pub(super) fn set_aside(
@@ -53,54 +73,89 @@ pub(super) fn set_aside(
     header: &mut DocumentHeader,
     lines: &mut LineCounter<'_>,
 ) -> Result<Option<String>, InvalidObjectAt> {
-    let mut faults = Vec::<InvalidObjectAt>::new();
-    let mut edits = BTreeMap::new();
-    let mut entries = Vec::new();
-    let mut has_content = false;
-    let mut values = 0;
-    for (at, object) in document.objects().enumerate() {
-        let checked = count_values(&object).or_else(|invalid| {
-            let repaired = with_utc_times(&object).ok_or(invalid)?;
-            edits.insert(at, repaired);
-            Ok::<_, InvalidStixObject>(0)
-        });
-        // Check the limit early, because parsing would detect it only after far more work.
-        values += checked.as_ref().copied().unwrap_or_default();
-        if values > VALUES_MAX {
-            return Err((lines.locate(&object).0, TOO_MANY_VALUES.to_string()));
+    let ValidationResults { faults, header_entries, mut edits, has_content } = validate_objects(document, lines)?;
+    if edits.is_empty() {
+        return Ok(None);
+    }
+
+    let valid = document.rewritten(|position, _| edits.remove(&position), None);
+    let Some(first_fault) = faults.first().cloned() else {
+        // All edits were repairs, so nothing is skipped.
+        return Ok(Some(valid));
+    };
+    if !has_content {
+        return Err(first_fault);
+    }
+
+    // Skipping an object must never let the others be shared more widely.
+    header.other = vec![(MEMBER.to_owned(), format!("[{}]", header_entries.join(",")))];
+    let verdict = first_restricting(header, &valid).ok_or(first_fault)?;
+    if let SkipVerdict::CouldRestrict(index) = verdict
+        && let Some((offset, cause)) = faults.get(index)
+    {
+        return Err((*offset, format!("{cause}; it is not skipped, because it could restrict other objects")));
+    }
+    Ok(Some(valid))
+}
+
+/// Sorts a document's objects into valid, repaired and invalid ones. Fails at an object for which the whole file is rejected.
+fn validate_objects(
+    document: &StixDocument<'_, '_>,
+    lines: &mut LineCounter<'_>,
+) -> Result<ValidationResults, InvalidObjectAt> {
+    let mut results = ValidationResults::default();
+    let mut value_count = 0;
+
+    for (position, object) in document.objects().enumerate() {
+        match count_values(&object) {
+            Ok(count) => value_count += count,
+            Err(error) => {
+                let Some(repaired) = with_utc_times(&object) else {
+                    results.add_invalid(position, &object, &error, lines)?;
+                    continue;
+                };
+                results.edits.insert(position, repaired);
+            }
         }
-        let Err(invalid) = checked else {
-            has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
-            continue;
-        };
-        let id = text(&object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
-        let cause = format!("invalid STIX object {}{id}: {invalid}", at + 1);
-        let (offset, line) = lines.locate(&object);
-        if faults.len() == SKIPPED_MAX {
+
+        // Check the limit early, because parsing would detect it only after far more work.
+        if value_count > VALUES_MAX {
+            let (offset, _) = lines.locate(&object);
+            return Err((offset, TOO_MANY_VALUES.to_string()));
+        }
+
+        results.has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
+    }
+    Ok(results)
+}
+
+impl ValidationResults {
+    /// Records an invalid object as skipped. Fails if there are too many, or if it cannot be skipped safely.
+    fn add_invalid(
+        &mut self,
+        position: usize,
+        object: &Value<'_>,
+        error: &InvalidStixObject,
+        lines: &mut LineCounter<'_>,
+    ) -> Result<(), InvalidObjectAt> {
+        let id = text(object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
+        let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
+        let (offset, line) = lines.locate(object);
+
+        if self.faults.len() == SKIPPED_MAX {
             return Err((offset, format!("{cause}; more than {SKIPPED_MAX} objects are invalid")));
         }
+
         // Reject a nested list, because the markings of objects inside it would never be read.
         if !matches!(object.kind, Kind::Object(_) | Kind::Scalar) {
             return Err((offset, cause));
         }
-        entries.push(format!(r#"{{"cause":{},"object":{}}}"#, quoted(&format!("{cause} (line {line})")), object.raw));
-        faults.push((offset, cause));
-        edits.insert(at, String::new());
-    }
-    if edits.is_empty() {
-        return Ok(None);
-    }
-    let valid = document.rewritten(|at, _| edits.remove(&at), None);
-    let Some(first) = faults.first().cloned() else { return Ok(Some(valid)) };
-    if !has_content {
-        return Err(first);
-    }
-    header.other = vec![(MEMBER.to_owned(), format!("[{}]", entries.join(",")))];
-    match first_restricting(header, &valid).ok_or(first)?.and_then(|at| faults.into_iter().nth(at)) {
-        Some((offset, cause)) => {
-            Err((offset, format!("{cause}; it is not skipped, because it could restrict other objects")))
-        }
-        None => Ok(Some(valid)),
+
+        let cause_json = quoted(&format!("{cause} (line {line})"));
+        self.header_entries.push(format!(r#"{{"cause":{},"object":{}}}"#, cause_json, object.raw));
+        self.faults.push((offset, cause));
+        self.edits.insert(position, String::new());
+        Ok(())
     }
 }
 
@@ -117,16 +172,17 @@ fn with_utc_times(object: &Value<'_>) -> Option<String> {
         .filter(|text| json::parse_large(text.as_bytes()).is_ok_and(|object| validate(&object).is_ok()))
 }
 
-/// The first skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
-/// detectors from finding its values elsewhere. The outer `None` means that the document is unreadable.
-fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<Option<usize>> {
+/// Looks for a skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
+/// detectors from finding its values elsewhere. `None` if the document is unreadable.
+fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
     let mut native = Vec::new();
     header.write(&mut native, valid);
     let value = json::parse_large(&native).ok()?;
     let document = StixDocument::of(&value).ok()?;
     let outside = OutsideObjects::of_header(&document);
-    let survey = MarkingAnalysis::of(&document, &outside, &[]).ok()?;
-    let content = survey.own().iter().filter(|facts| !facts.is_definition());
+    let analysis = MarkingAnalysis::of(&document, &outside, &[]).ok()?;
+
+    let content = analysis.own().iter().filter(|facts| !facts.is_definition());
     let widest = content.map(|facts| restriction(&facts.marking)).min()?;
     let could_restrict = |(facts, object): (&ObjectAnalysis<'_>, &OutsideObject<'_>)| {
         let signs = signs_in("", &object.value);
@@ -135,7 +191,11 @@ fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<Option<usiz
             || facts.parts.values().chain([&facts.marking]).any(|marking| restriction(marking) > widest)
             || signs.tlp.max(signs.suspected) > widest.max(Some(Tlp::Green))
     };
-    Some(survey.outside().iter().zip(&outside.objects).position(could_restrict))
+
+    match analysis.outside().iter().zip(&outside.objects).position(could_restrict) {
+        Some(index) => Some(SkipVerdict::CouldRestrict(index)),
+        None => Some(SkipVerdict::Safe),
+    }
 }
 
 /// The restriction hints in all strings of a value. The regular scan does not see skipped objects.

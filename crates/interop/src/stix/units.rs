@@ -11,10 +11,11 @@ use cresset_protocol::object::units::Units;
 use super::document::{OBJECTS, StixDocument};
 use super::lattice::{strictest, unrestricted};
 use super::links::is_optional_reference;
+use super::object_analysis::{ObjectAnalysis, selected_limits, stated_role, with_role};
 use super::selector;
-use super::survey::{MarkingAnalysis, ObjectAnalysis, selected_limits, stated_role, with_role};
+use super::survey::MarkingAnalysis;
 use super::validate::{split_id, text, time};
-use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX, properties};
+use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
 use crate::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quoted};
@@ -37,43 +38,53 @@ const TITLED: [&[&str]; 3] =
 pub(super) fn cut(
     document: &StixDocument<'_, '_>,
     uuid: ObjectUuid,
-    survey: &MarkingAnalysis<'_>,
+    analysis: &MarkingAnalysis<'_>,
 ) -> Result<(Units, Option<String>), ParseError> {
-    let outline = DocumentMetadata::of(document, survey);
-    let header = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
-    let header = json::parse(header.as_bytes())?;
-    let creator = outline.creator.as_ref().map(|creator| json::parse(creator.json.as_bytes())).transpose()?;
-    let single = || Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) };
-    let objects = document.list().cloned().unwrap_or_else(single);
-    let own = properties(document.bundle().or(Some(&header))).filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
-    let mut members: Vec<_> = own.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
-    members.extend(creator.map(|creator| (CREATOR.into(), creator)));
+    let metadata = DocumentMetadata::of(document, analysis);
+
+    // Treat every document as a bundle: supply the bundle's members if it has none, and put a single object into a list.
+    let empty_bundle_json = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
+    let empty_bundle = json::parse(empty_bundle_json.as_bytes())?;
+    let bundle = document.bundle().unwrap_or(&empty_bundle);
+    let objects = match document.list() {
+        Some(list) => list.clone(),
+        None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
+    };
+
+    // The member that names the creator is the hub's own, so a submitted one is dropped.
+    let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
+    let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
+    if let Some(creator) = &metadata.creator {
+        members.push((CREATOR.into(), json::parse(creator.json.as_bytes())?));
+    }
     members.push((OBJECTS.into(), objects));
 
-    let rule = StixSplitRule { uuid, survey, objects: survey.own(), outline: Some(&outline) };
-    let mut values = 0;
-    let mut counted = None;
-    let container = UnitSpec::new(UnitKind::Container, document.shape.name(), survey.widest.clone()).with_uuid(uuid);
+    let rule = StixSplitRule { uuid, analysis, objects: analysis.own(), outline: Some(&metadata) };
+    let mut value_count = 0;
+    let mut last_counted = None;
+    let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
     let root = Value { raw: "", kind: Kind::Object(members) };
     let units = json::cut(&root, container, |place, value| {
-        let part = rule.part(place, value);
-        // The rule is called twice for the first object.
-        if let ([_, Step::Index(at)], Some(part)) = (place, &part)
-            && counted.replace(*at) != Some(*at)
+        let spec = rule.part(place, value);
+
+        // Count each object's values once, although the rule is called twice for the first object.
+        if let ([_, Step::Index(position)], Some(spec)) = (place, &spec)
+            && last_counted.replace(*position) != Some(*position)
         {
-            values += part.derived.len();
+            value_count += spec.derived.len();
         }
-        if values > VALUES_MAX { Err(TOO_MANY_VALUES) } else { Ok(part) }
+        if value_count > VALUES_MAX { Err(TOO_MANY_VALUES) } else { Ok(spec) }
     })?;
-    Ok((units, outline.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+
+    Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
 }
 
-/// The units of the outside objects in `survey`, without a container or derived values.
+/// The units of the outside objects in `analysis`, without a container or derived values.
 pub(super) fn cut_outside(
     objects: Vec<Value<'_>>,
-    survey: &MarkingAnalysis<'_>,
+    analysis: &MarkingAnalysis<'_>,
 ) -> Result<impl Iterator<Item = Unit> + use<>, ParseError> {
-    let rule = StixSplitRule { uuid: ObjectUuid([0; 16]), survey, objects: survey.outside(), outline: None };
+    let rule = StixSplitRule { uuid: ObjectUuid([0; 16]), analysis, objects: analysis.outside(), outline: None };
     let root =
         Value { raw: "", kind: Kind::Object(vec![(OBJECTS.into(), Value { raw: "", kind: Kind::Array(objects) })]) };
     let container = UnitSpec::new(UnitKind::Container, PROPERTY, unrestricted());
@@ -96,45 +107,72 @@ struct StixCreator {
 }
 
 impl DocumentMetadata {
-    fn of(document: &StixDocument<'_, '_>, survey: &MarkingAnalysis<'_>) -> Self {
-        let only_creator = survey.creators.first_key_value().filter(|_| survey.creators.len() == 1);
-        let mut titles = None;
-        let mut name = None;
-        let mut newest = HashMap::new();
-        for (at, (object, facts)) in document.objects().zip(survey.own()).enumerate() {
-            let Some(own) = text(&object, "name").map(|name| (name, facts.covering(&key("name")))) else { continue };
-            let is_creator = survey.creators.contains_key(&facts.id);
-            if !is_creator && !facts.is_definition() && facts.marking.identifier_role.is_none() {
-                let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
+    /// Chooses a document's title and creator, and finds the newest version of each of its objects.
+    fn of(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> Self {
+        let mut best_title = None;
+        let mut creator_name = None;
+        for (position, (object, facts)) in document.objects().zip(analysis.own()).enumerate() {
+            let Some(name) = text(&object, "name") else { continue };
+            let name_marking = facts.strictest_marking_at(&key("name"));
+
+            if analysis.creators.contains_key(&facts.id) {
+                creator_name.get_or_insert((name, name_marking));
+            } else if !facts.is_definition() && facts.marking.identifier_role.is_none() {
                 // Prefer the least restricted name, so that a hidden object does not affect whether there is a title.
-                let candidate = (own.1.tlp, facts.type_name() == "identity", rank, at);
-                titles = Some(titles.map_or(candidate, |best| candidate.min(best)));
+                let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
+                let candidate = (name_marking.tlp, facts.type_name() == "identity", rank, position);
+                if best_title.is_none_or(|best| candidate < best) {
+                    best_title = Some(candidate);
+                }
             }
-            name = name.or(is_creator.then_some(own));
         }
-        if survey.by_id.len() < survey.objects.len() {
-            let mut latest = HashMap::new();
-            for (at, (object, facts)) in document.objects().zip(survey.own()).enumerate() {
-                let version = (time(&object, "modified"), at);
-                latest.entry(&facts.id).and_modify(|known| *known = version.max(*known)).or_insert(version);
-            }
-            newest.extend(latest.into_iter().map(|(id, (_, at))| (id.to_string(), at)));
+
+        Self {
+            title: best_title.map(|(.., position)| position),
+            newest: find_newest_versions(document, analysis),
+            creator: find_sole_creator(analysis, creator_name),
         }
-        let creator = only_creator.and_then(|(id, cited)| {
-            let uuid = split_id(id)?.1;
-            let marking = name.as_ref().map_or(cited.clone(), |(_, own)| strictest(cited, own));
-            let name = name.map(|(name, _)| format!(",\"name\":{}", quoted(&name))).unwrap_or_default();
-            let is_anonymous = survey.widest.strip_attribution && marking.tlp <= survey.widest.tlp;
-            let json = format!("{{\"uuid\":\"{}\"{name}}}", uuid.hyphenated());
-            Some(StixCreator { uuid, json, marking: (!is_anonymous && marking != survey.widest).then_some(marking) })
-        });
-        Self { title: titles.map(|(.., at)| at), creator, newest }
     }
+}
+
+/// The position of the newest version of each id. Empty if no id has several versions.
+fn find_newest_versions(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> HashMap<String, usize> {
+    if analysis.by_id.len() >= analysis.objects.len() {
+        return HashMap::new();
+    }
+
+    let mut latest = HashMap::new();
+    for (position, (object, facts)) in document.objects().zip(analysis.own()).enumerate() {
+        let version = (time(&object, "modified"), position);
+        latest.entry(&facts.id).and_modify(|known| *known = version.max(*known)).or_insert(version);
+    }
+    latest.into_iter().map(|(id, (_, position))| (id.to_string(), position)).collect()
+}
+
+/// The creator of a document, if it has exactly one. `name` is its name with the marking of that, if the document has it.
+fn find_sole_creator(analysis: &MarkingAnalysis<'_>, name: Option<(Cow<'_, str>, Marking)>) -> Option<StixCreator> {
+    if analysis.creators.len() != 1 {
+        return None;
+    }
+    let (id, reference_marking) = analysis.creators.first_key_value()?;
+    let (_, uuid) = split_id(id)?;
+
+    let mut marking = reference_marking.clone();
+    let mut name_member = String::new();
+    if let Some((name, name_marking)) = name {
+        marking = strictest(reference_marking, &name_marking);
+        name_member = format!(",\"name\":{}", quoted(&name));
+    }
+    let json = format!("{{\"uuid\":\"{}\"{name_member}}}", uuid.hyphenated());
+
+    let is_anonymous = analysis.widest.strip_attribution && marking.tlp <= analysis.widest.tlp;
+    let stays_in_container = is_anonymous || marking == analysis.widest;
+    Some(StixCreator { uuid, json, marking: if stays_in_container { None } else { Some(marking) } })
 }
 
 struct StixSplitRule<'r, 'a> {
     uuid: ObjectUuid,
-    survey: &'r MarkingAnalysis<'a>,
+    analysis: &'r MarkingAnalysis<'a>,
     objects: &'r [ObjectAnalysis<'a>],
     /// `None` for objects outside the document.
     outline: Option<&'r DocumentMetadata>,
@@ -149,21 +187,24 @@ impl StixSplitRule<'_, '_> {
             [Step::Key(CREATOR)] => self.outline?.creator.as_ref()?.marking.as_ref().map(other),
             [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
             // A custom property of the bundle may be about any object.
-            [_] => Some(other(&self.survey.strictest)),
+            [_] => Some(other(&self.analysis.strictest)),
             _ => None,
         }
     }
 
     fn object(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
-        let is_creator = facts.type_name() == "identity" && self.survey.creators.contains_key(&facts.id);
+        let is_creator = facts.type_name() == "identity" && self.analysis.creators.contains_key(&facts.id);
         let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
         let mut part = UnitSpec::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
+
         let Some(outline) = self.outline else { return part };
         if outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
             part.derived = self.values(facts, object);
         }
-        if let Some(name) = object.get("name").filter(|_| outline.title == Some(at)) {
-            let marking = facts.covering(&key("name"));
+        if outline.title == Some(at)
+            && let Some(name) = object.get("name")
+        {
+            let marking = facts.strictest_marking_at(&key("name"));
             let fields = vec![("title", name.raw.to_owned())];
             let type_name = TITLE.to_owned();
             part.derived.push(DerivedUnit { kind: UnitKind::Other, type_name, uuid: None, marking, fields });
@@ -171,70 +212,116 @@ impl StixSplitRule<'_, '_> {
         part
     }
 
+    /// Makes a unit of each value in an object's pattern or observables, so that it can be searched for and
+    /// filtered by itself.
     fn values(&self, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> Vec<DerivedUnit> {
         let values = values::of_object(object, facts.type_name());
-        let copy = |&(from, to): &(&str, &'static str)| {
-            let value = object.get(from).filter(|it| it.kind == Kind::Scalar && it.raw.len() <= COPIED_BYTES_MAX)?;
-            Some((to, value.raw, facts.covering(&key(from))))
-        };
-        let copied: &[_] = match facts.type_name() {
-            _ if values.is_empty() => return Vec::new(),
-            "indicator" => &OF_INDICATOR,
-            _ => &OF_OBSERVATION,
-        };
-        let copies = Vec::from_iter(copied.iter().filter_map(copy));
-        let is_answered = stated_role(object).is_some();
-        let mut markings = HashMap::new();
-        let derive = |(number, found): (usize, StixValue)| {
-            let of_property = markings.entry(found.property).or_insert_with_key(|it| facts.covering(&key(it)));
-            let mut marking = Marking::clone(of_property);
-            let mut fields = vec![("value", quoted(&found.value)), ("to_ids", found.to_detect.to_string())];
-            // Many indicators are named after their value.
-            let adds = |key: &str, text: &str| key != "comment" || !text.contains(&found.value);
-            let shown = copies.iter().filter(|(key, text, own)| adds(key, text) && marking.at_least_as_strict_as(own));
-            fields.extend(shown.map(|(key, text, _)| (*key, (*text).to_owned())));
+        if values.is_empty() {
+            return Vec::new();
+        }
+
+        let copies = collect_copied_properties(facts, object);
+        let has_stated_role = stated_role(object).is_some();
+        let mut markings_by_property = HashMap::new();
+        let mut units = Vec::with_capacity(values.len());
+
+        for (number, StixValue { type_name, value, to_detect, property }) in values.into_iter().enumerate() {
+            let mut marking = markings_by_property
+                .entry(property)
+                .or_insert_with_key(|name| facts.strictest_marking_at(&key(name)))
+                .clone();
+
+            // Copy the object's times and name, unless they are more restricted than the value or only repeat it.
+            let mut fields = vec![("value", quoted(&value)), ("to_ids", to_detect.to_string())];
+            for copy in &copies {
+                let repeats_value = copy.key == "comment" && copy.json.contains(&value);
+                if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
+                    fields.push((copy.key, copy.json.to_owned()));
+                }
+            }
+
             // A message's recipient is rarely the attacker, and an observed mailbox could belong to anybody.
-            let is_seen = facts.type_name() == "observed-data" && found.type_name == "email";
-            if (found.type_name == "email-dst" || is_seen) && !is_answered {
+            let is_observed_mailbox = facts.type_name() == "observed-data" && type_name == "email";
+            if (type_name == "email-dst" || is_observed_mailbox) && !has_stated_role {
                 marking = with_role(&marking, IdentifierRole::Unknown);
             }
+
             // Include the document's UUID, so that two MISP events never share an attribute UUID.
             let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
-            DerivedUnit { kind: UnitKind::Attribute, type_name: found.type_name.to_owned(), uuid, marking, fields }
-        };
-        values.into_iter().enumerate().map(derive).collect()
+            units.push(DerivedUnit {
+                kind: UnitKind::Attribute,
+                type_name: type_name.to_owned(),
+                uuid,
+                marking,
+                fields,
+            });
+        }
+        units
     }
 
     /// Creates units for labels, granular markings, the properties that they select, and optional references.
-    fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
-        let facts = self.objects.get(at)?;
-        let path = || Vec::from_iter(inside.iter().copied().map(selector::Step::from));
-        let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&path())).flatten();
-        let marking = || granular.map_or(facts.marking.clone(), |part| strictest(&facts.marking, part));
-        let other = |marking| {
-            let is_creator = self.survey.creators.contains_key(&facts.id);
+    fn property(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+        let facts = self.objects.get(position)?;
+        let granular = facts.granular_marking_at(path_in_object);
+
+        // These are closures because most values start no unit, and need neither.
+        let marking = || match granular {
+            Some(part) => strictest(&facts.marking, part),
+            None => facts.marking.clone(),
+        };
+        let property_unit = |marking| {
+            let is_creator = self.analysis.creators.contains_key(&facts.id);
             UnitSpec::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
         };
-        match inside {
-            [Step::Key("labels"), Step::Index(_)] if !self.survey.creators.contains_key(&facts.id) => {
-                let is_of_report = self.outline.is_some_and(|it| it.title == Some(at)) && facts.type_name() == "report";
+
+        match path_in_object {
+            [Step::Key("labels"), Step::Index(_)] if !self.analysis.creators.contains_key(&facts.id) => {
+                let is_of_report = self.outline.is_some_and(|metadata| metadata.title == Some(position))
+                    && facts.type_name() == "report";
                 Some(UnitSpec::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
             }
+
+            // An entry names the properties that it marks, so it is as restricted as they are.
             [Step::Key("granular_markings"), Step::Index(_)] => {
-                Some(other(strictest(&facts.marking, &selected_limits(&facts.parts, value))))
+                Some(property_unit(strictest(&facts.marking, &selected_limits(&facts.parts, value))))
             }
+
+            _ if granular.is_some() => Some(property_unit(marking())),
+
+            // A reference to an object that may be hidden gets its own unit, so that it can be withheld with that object.
             [Step::Key(key)] | [Step::Key(key), Step::Index(_)] if is_optional_reference(facts.type_name(), key) => {
-                let id = value.text().filter(|id| self.survey.may_be_hidden(id, facts));
-                match id.as_deref().and_then(split_id) {
-                    Some((_, target)) if granular.is_none() => {
-                        Some(UnitSpec::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
-                    }
-                    _ => granular.map(|_| other(marking())),
-                }
+                let id = value.text().filter(|id| self.analysis.may_be_hidden(id, facts))?;
+                let (_, target) = split_id(&id)?;
+                Some(UnitSpec::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
             }
-            _ => granular.map(|_| other(marking())),
+            _ => None,
         }
     }
+}
+
+/// A property of an object that is copied into its value units.
+struct CopiedProperty<'a> {
+    /// Its key in a value unit.
+    key: &'static str,
+    json: &'a str,
+    marking: Marking,
+}
+
+fn collect_copied_properties<'a>(facts: &ObjectAnalysis<'_>, object: &Value<'a>) -> Vec<CopiedProperty<'a>> {
+    let keys: &[_] = if facts.type_name() == "indicator" { &OF_INDICATOR } else { &OF_OBSERVATION };
+
+    let mut copies = Vec::new();
+    for &(source_key, target_key) in keys {
+        let Some(value) = object.get(source_key) else { continue };
+        if value.kind == Kind::Scalar && value.raw.len() <= COPIED_BYTES_MAX {
+            copies.push(CopiedProperty {
+                key: target_key,
+                json: value.raw,
+                marking: facts.strictest_marking_at(&key(source_key)),
+            });
+        }
+    }
+    copies
 }
 
 /// Properties copied into each value unit of their object, as source and target keys.

@@ -125,57 +125,77 @@ pub fn validate(object: &Value<'_>) -> Result<(), InvalidStixObject> {
     count_values(object).map(drop)
 }
 
-/// [`validate`], with the number of values in the object's pattern.
+/// Validates one STIX object, and returns the number of values in its pattern.
 pub(super) fn count_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
     if !object.is_object() {
         return Err(InvalidStixObject::NotAnObject);
     }
+
     let type_name = text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;
     if !is_type_name(&type_name) {
         return Err(InvalidStixObject::Type);
     }
+
+    // An id has the form `TYPE--UUID`, with the object's own type.
     let id = text(object, "id").ok_or(InvalidStixObject::Missing("id"))?;
-    split_id(&id).filter(|(of, _)| *of == type_name).ok_or_else(|| InvalidStixObject::Id(printable(&type_name)))?;
+    if split_id(&id).is_none_or(|(id_type, _)| id_type != type_name) {
+        return Err(InvalidStixObject::Id(printable(&type_name)));
+    }
+
     let is_2_1 = match object.get("spec_version").map(|version| version.raw) {
         None | Some("\"2.0\"") => false,
         Some("\"2.1\"") => true,
         Some(_) => return Err(InvalidStixObject::Version),
     };
+    check_required_properties(object, &type_name, is_2_1)?;
+    check_times(object)?;
+
+    if type_name != "indicator" {
+        return Ok(0);
+    }
+    // Patterns in other languages, such as YARA, are not parsed here.
+    let Some(source) = stix_pattern(object) else { return Ok(0) };
+    match Pattern::parse(&source) {
+        Ok(pattern) => Ok(pattern.comparisons.len()),
+        Err(PatternParseError::Syntax(position)) => Err(InvalidStixObject::Pattern(position)),
+        Err(PatternParseError::TooLarge(limit)) => Err(InvalidStixObject::PatternTooLarge(limit)),
+    }
+}
+
+/// Checks that an object has the properties that its type requires. `null` and an empty list count as missing.
+fn check_required_properties(object: &Value<'_>, type_name: &str, is_2_1: bool) -> Result<(), InvalidStixObject> {
     let has = |key: &str| object.get(key).is_some_and(|value| !matches!(value.raw, "null" | "[]"));
-    let since = SINCE_2_1.into_iter().filter(|(of, _)| is_2_1 && *of == type_name).map(|(_, key)| key);
-    for key in required(&type_name).chain(since) {
-        let reference = || text(object, key).is_some_and(|id| split_id(&id).is_some());
-        match has(key) {
-            false => return Err(InvalidStixObject::Missing(key)),
-            true if key.ends_with("_ref") && !reference() => return Err(InvalidStixObject::Reference(key)),
-            true => {}
+
+    let added_in_2_1 = SINCE_2_1.into_iter().filter(|(name, _)| is_2_1 && *name == type_name).map(|(_, key)| key);
+    for key in required(type_name).chain(added_in_2_1) {
+        if !has(key) {
+            return Err(InvalidStixObject::Missing(key));
+        }
+        if key.ends_with("_ref") && text(object, key).is_none_or(|id| split_id(&id).is_none()) {
+            return Err(InvalidStixObject::Reference(key));
         }
     }
+
     // OpenCTI writes definitions that have nothing but a name.
-    let is_named_definition = type_name == "marking-definition" && has("name");
-    if let Some(keys) = look_up(&ALTERNATIVES, &type_name).filter(|keys| !keys.iter().any(|key| has(key)))
-        && !is_named_definition
-    {
-        return Err(InvalidStixObject::MissingAll(keys));
+    if type_name == "marking-definition" && has("name") {
+        return Ok(());
     }
-    check_times(object)?;
-    match stix_pattern(object).filter(|_| type_name == "indicator") {
-        Some(pattern) => Pattern::parse(&pattern).map(|it| it.comparisons.len()).map_err(|fault| match fault {
-            PatternParseError::Syntax(position) => InvalidStixObject::Pattern(position),
-            PatternParseError::TooLarge(limit) => InvalidStixObject::PatternTooLarge(limit),
-        }),
-        None => Ok(0),
+    match look_up(&ALTERNATIVES, type_name) {
+        Some(keys) if !keys.iter().any(|key| has(key)) => Err(InvalidStixObject::MissingAll(keys)),
+        _ => Ok(()),
     }
 }
 
 fn check_times(object: &Value<'_>) -> Result<(), InvalidStixObject> {
     let checked = |key| object.get(key).map(|_| time(object, key).ok_or(InvalidStixObject::Timestamp(key))).transpose();
+
     // Custom types may use these names for something else.
     if text(object, "type").is_some_and(|type_name| is_domain_object(&type_name)) {
         for key in TIMES {
             checked(key)?;
         }
     }
+
     match checked("created")?.zip(checked("modified")?) {
         Some((created, modified)) if modified < created => Err(InvalidStixObject::ModifiedBeforeCreated),
         _ => Ok(()),
@@ -229,5 +249,8 @@ pub(super) fn time(object: &Value<'_>, key: &str) -> Option<Timestamp> {
 /// The pattern of an indicator, if it is in STIX's own language.
 pub(super) fn stix_pattern<'a>(indicator: &Value<'a>) -> Option<Cow<'a, str>> {
     let is_stix = text(indicator, "pattern_type").is_none_or(|language| language == "stix");
-    indicator.get("pattern").filter(|_| is_stix).map(|pattern| pattern.text().unwrap_or_default())
+    if !is_stix {
+        return None;
+    }
+    Some(indicator.get("pattern")?.text().unwrap_or_default())
 }

@@ -46,43 +46,60 @@ pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<StixValue> {
         }
         _ => Vec::new(),
     };
+
     let mut seen = BTreeSet::new();
     found.retain(|found| !found.value.is_empty() && seen.insert((found.type_name, found.value.clone())));
     found
 }
 
+/// Extracts the values of an indicator's pattern. A value is for detection only if matching it alone satisfies the
+/// pattern.
 fn of_indicator(indicator: &Value<'_>) -> Vec<StixValue> {
     let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
     let is_benign = types.any(|types| types.members().any(|name| name.raw == "\"benign\""));
-    let found = |type_name, value, to_detect: bool| StixValue {
+    let new_value = |type_name, value, to_detect: bool| StixValue {
         to_detect: to_detect && !is_benign,
         ..observed(type_name, value, "pattern")
     };
+
+    // A rule in another language, such as YARA, is one value.
     let Some(source) = stix_pattern(indicator) else {
         let language = text(indicator, "pattern_type").unwrap_or_default();
-        let rule = RULE_TYPES.into_iter().find(|known| *known == language).zip(text(indicator, "pattern"));
-        return Vec::from_iter(rule.map(|(language, rule)| found(language, rule.into_owned(), true)));
+        let Some(rule_type) = RULE_TYPES.into_iter().find(|known| *known == language) else { return Vec::new() };
+        let Some(rule) = text(indicator, "pattern") else { return Vec::new() };
+        return vec![new_value(rule_type, rule.into_owned(), true)];
     };
+
     let Ok(pattern) = Pattern::parse(&source) else { return Vec::new() };
     if let Some((type_name, value)) = service(&pattern) {
-        return vec![found(type_name, value, true)];
+        return vec![new_value(type_name, value, true)];
     }
+
+    // A hash identifies a file, regardless of other conditions on that file.
+    let is_one_file = !pattern.has_other_terms
+        && pattern.comparisons.iter().all(|comparison| comparison.type_name == "file")
+        && source.matches("[file").count() <= 1;
+
     let mut values = Vec::new();
     let mut is_complete = !pattern.is_conjunction && !pattern.has_other_terms;
-    // A hash identifies a file, regardless of other conditions on that file.
-    let is_one_file = !pattern.has_other_terms && pattern.comparisons.iter().all(|it| it.type_name == "file");
-    let is_one_file = is_one_file && source.matches("[file").count() <= 1;
     for Comparison { type_name, property, value } in pattern.comparisons {
-        let suffices = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
-        match attribute_type(&type_name, &property, &value) {
-            Some(type_name) => values.push(found(type_name, value, suffices)),
-            None => {
-                is_complete = false;
-                values.extend(search_type(&type_name, &property).map(|type_name| found(type_name, value, false)));
-            }
+        let matches_alone = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
+        if let Some(misp_type) = attribute_type(&type_name, &property, &value) {
+            values.push(new_value(misp_type, value, matches_alone));
+            continue;
+        }
+
+        // No attribute type describes this value exactly, so it is at most searchable.
+        is_complete = false;
+        if let Some(misp_type) = search_type(&type_name, &property) {
+            values.push(new_value(misp_type, value, false));
         }
     }
-    values.extend((!is_complete).then(|| found(PATTERN, source.into_owned(), true)));
+
+    // If the values do not say all that the pattern says, keep the pattern itself too.
+    if !is_complete {
+        values.push(new_value(PATTERN, source.into_owned(), true));
+    }
     values
 }
 
@@ -104,13 +121,20 @@ fn of_observable(observable: &Value<'_>) -> Vec<StixValue> {
     let type_name = without_vendor(&type_name);
     let own = observable.fields().map(|(key, value)| (key, key.to_owned(), value));
     let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
-    let found = |(property, path, value): (&str, String, &Value<'_>)| {
-        let value = value.text_or_number()?;
+
+    let mut values = Vec::new();
+    for (property, path, value) in own.chain(hashes) {
+        let Some(value) = value.text_or_number() else { continue };
+        let mut misp_type = attribute_type(type_name, &path, &value);
         // Extracted values are attributed to the attacker, but an observed account could belong to anybody.
-        let searched = || search_type(type_name, &path).filter(|_| type_name != "user-account");
-        Some(observed(attribute_type(type_name, &path, &value).or_else(searched)?, value.into_owned(), property))
-    };
-    own.chain(hashes).filter_map(found).collect()
+        if misp_type.is_none() && type_name != "user-account" {
+            misp_type = search_type(type_name, &path);
+        }
+        if let Some(misp_type) = misp_type {
+            values.push(observed(misp_type, value.into_owned(), property));
+        }
+    }
+    values
 }
 
 fn observed(type_name: &'static str, value: String, property: &str) -> StixValue {
@@ -121,12 +145,16 @@ pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator
     object.into_iter().flat_map(Value::fields)
 }
 
+/// The MISP attribute type that describes a property of a STIX observable exactly, if there is one.
 fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
     if let Some(algorithm) = property.strip_prefix("hashes.") {
         return hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
     }
+
     Some(match (type_name, property) {
         ("ipv4-addr" | "ipv6-addr", "value") => "ip-dst",
+
+        // A reference can lead to an address or to a name, so the value decides.
         ("network-traffic", "src_ref.value") if is_address(value) => "ip-src",
         ("network-traffic", "dst_ref.value") | ("domain-name", "resolves_to_refs.value") if is_address(value) => {
             "ip-dst"
@@ -134,10 +162,12 @@ fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'stat
         ("network-traffic", "src_ref.value" | "dst_ref.value") | ("hostname", "value") => "hostname",
         ("domain-name", "value" | "resolves_to_refs.value") => "domain",
         ("url", "value") => "url",
+
         ("email-addr", "value") => "email",
         ("email-message", "from_ref.value" | "sender_ref.value") => "email-src",
         ("email-message", "to_refs.value" | "cc_refs.value" | "bcc_refs.value") => "email-dst",
         ("email-message", "subject") => "email-subject",
+
         ("file", "name") => "filename",
         ("mac-addr", "value") => "mac-address",
         ("autonomous-system", "number") => "AS",

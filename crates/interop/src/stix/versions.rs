@@ -24,16 +24,18 @@ impl VersionGroups {
     pub(super) fn of(count: usize, ids: impl Iterator<Item = Vec<Version>>) -> Self {
         let mut versions = Self { of_id: (0..count).collect(), is_replaced: vec![false; count], histories: Vec::new() };
         for all in ids.filter(|all| all.len() > 1) {
+            // The newest version with a label of its own replaces all older ones.
             let deciding = all.iter().filter(|(.., has_label)| *has_label).filter_map(|(_, time, _)| *time).max();
             let (mut replaced, current): (Vec<_>, Vec<_>) =
                 all.into_iter().partition(|(_, time, _)| time.is_some() && *time < deciding);
             replaced.sort_unstable_by_key(|(_, time, _)| Reverse(*time));
+
             let groups = std::iter::once(current.as_slice()).chain(replaced.chunk_by(|one, other| one.1 == other.1));
             let history: Vec<Vec<usize>> = groups.map(|group| group.iter().map(|(at, ..)| *at).collect()).collect();
             let first = current.first().map(|(at, ..)| *at).unwrap_or_default();
-            for (age, at) in (0..).zip(&history).flat_map(|(age, group)| group.iter().map(move |at| (age, *at))) {
-                if let Some((of_id, is_replaced)) = versions.of_id.get_mut(at).zip(versions.is_replaced.get_mut(at)) {
-                    (*of_id, *is_replaced) = (first, age > 0);
+            for (age, group) in history.iter().enumerate() {
+                for &position in group {
+                    versions.set_current(position, first, age > 0);
                 }
             }
             versions.histories.push(history);
@@ -41,12 +43,22 @@ impl VersionGroups {
         versions
     }
 
+    fn set_current(&mut self, position: usize, current: usize, is_replaced: bool) {
+        if let Some(slot) = self.of_id.get_mut(position) {
+            *slot = current;
+        }
+        if let Some(slot) = self.is_replaced.get_mut(position) {
+            *slot = is_replaced;
+        }
+    }
+
     /// The position that represents the current versions of an object's id.
     pub(super) fn of_id(&self, at: usize) -> usize {
         self.of_id.get(at).copied().unwrap_or(at)
     }
 
-    /// Like `of_id`, but a replaced version represents itself.
+    /// The vertex of an object in the inheritance graph: that of its id's current versions, or its own if it is
+    /// replaced.
     pub(super) fn node(&self, at: usize) -> usize {
         if self.is_replaced.get(at) == Some(&true) { at } else { self.of_id(at) }
     }

@@ -35,9 +35,11 @@ impl StixObjectWriter<'_> {
         if self.losses.is_empty() {
             return;
         }
+
         let marking = self.definitions_of(&self.event.strictest_marking());
         let lost: Vec<&str> = self.losses.iter().map(String::as_str).collect();
         let changed = self.objects.last().and_then(|report| report.get("modified")).cloned().unwrap_or_default();
+
         let note = object([
             ("type", "note".into()),
             ("spec_version", SPEC_VERSION.into()),

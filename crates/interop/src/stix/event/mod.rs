@@ -132,6 +132,7 @@ impl<'e> StixObjectWriter<'e> {
             definitions: BTreeMap::new(),
             losses: BTreeSet::new(),
         };
+
         let creator = event.fields().get("Orgc").and_then(Value::as_object);
         let name = creator.map(|creator| text(creator, "name")).unwrap_or_default();
         let mut identity = identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
@@ -166,15 +167,17 @@ impl<'e> StixObjectWriter<'e> {
     }
 
     fn object(&mut self, element: &Fields) {
-        let inside = self.objects.len();
+        let first_member = self.objects.len();
         members(element, "Attribute").for_each(|attribute| self.attribute(attribute));
-        let facts = ["name", "meta-category"];
-        let mut grouping = self.described("grouping", element, self.event.marking_of(element), &facts);
+
+        let label_keys = ["name", "meta-category"];
+        let mut grouping = self.described("grouping", element, self.event.marking_of(element), &label_keys);
         grouping.insert("name".into(), text(element, "name").into());
         grouping.insert("context".into(), "unspecified".into());
+
         let mut references = References::default();
         let own = self.definitions_of(self.event.marking_of(element));
-        references.add(self.objects.get(inside..).unwrap_or_default(), &own);
+        references.add(self.objects.get(first_member..).unwrap_or_default(), &own);
         references.write(&mut grouping, &self.creator);
         self.objects.push(grouping.into());
         self.look_for_losses(element);
@@ -188,8 +191,9 @@ impl<'e> StixObjectWriter<'e> {
             rule if RULE_TYPES.contains(&rule) => Some((rule, value)),
             _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
         };
-        let is_for_detection = is_true(attribute.get("to_ids"));
-        match (pattern.filter(|_| is_for_detection), observed.and_then(CyberObservable::into_object)) {
+
+        let detection_pattern = if is_true(attribute.get("to_ids")) { pattern } else { None };
+        match (detection_pattern, observed.and_then(CyberObservable::into_object)) {
             (Some((language, pattern)), _) => self.indicator(attribute, language, pattern),
             (None, Some(observable)) => self.observation(attribute, observable),
             (None, None) => self.other(attribute),
@@ -215,6 +219,7 @@ impl<'e> StixObjectWriter<'e> {
 
     fn observation(&mut self, attribute: &Fields, mut observable: Fields) {
         let mut observation = self.described_attribute("observed-data", attribute);
+
         // Each attribute gets its own observable, because two can have the same value under different markings.
         let own = derived(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
         let id = format!("{}--{own}", text(&observable, "type"));
@@ -223,6 +228,7 @@ impl<'e> StixObjectWriter<'e> {
             ("id", id.as_str().into()),
             ("object_marking_refs", observation.get("object_marking_refs").cloned().unwrap_or_default()),
         ]));
+
         let first = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
         let last = moment(attribute, "last_seen").unwrap_or(first).max(first);
         observation.extend(object([
@@ -250,29 +256,40 @@ impl<'e> StixObjectWriter<'e> {
         self.described(type_name, attribute, marking, &["type", "category", "object_relation"])
     }
 
-    /// The common properties of the STIX object for an element. The fields named in `labelled` become labels.
-    fn described(&mut self, type_name: &str, element: &Fields, marking: &Marking, labelled: &[&str]) -> Fields {
-        let changed = time(moment(element, "timestamp").unwrap_or_default());
-        let mut described = object([
+    /// The common properties of the STIX object for an element. The fields named in `label_keys` become labels.
+    fn described(&mut self, type_name: &str, element: &Fields, marking: &Marking, label_keys: &[&str]) -> Fields {
+        let modified = time(moment(element, "timestamp").unwrap_or_default());
+        let mut properties = object([
             ("type", type_name.into()),
             ("spec_version", SPEC_VERSION.into()),
             ("id", id_of(type_name, &uuid_of(element).unwrap_or(*self.event.uuid())).into()),
             ("created_by_ref", self.creator.as_str().into()),
-            ("created", changed.clone()),
-            ("modified", changed),
+            ("created", modified.clone()),
+            ("modified", modified),
             ("object_marking_refs", self.definitions_of(marking).into()),
         ]);
-        let fields = labelled.iter().map(|key| (key, text(element, key))).filter(|(_, value)| !value.is_empty());
-        let labels = fields.map(|(key, value)| format!("misp:{key}=\"{value}\"")).chain(ordinary_tags(element));
-        let labels: Vec<Value> = labels.map(Value::from).collect();
+
+        // STIX has no properties for these fields, so they become labels, as in MISP's own converter.
+        let mut labels = Vec::new();
+        for key in label_keys {
+            let value = text(element, key);
+            if !value.is_empty() {
+                labels.push(format!("misp:{key}=\"{value}\""));
+            }
+        }
+        labels.extend(ordinary_tags(element));
+        if !labels.is_empty() {
+            properties.insert("labels".into(), labels.into());
+        }
+
         let comment = text(element, "comment");
-        let optional = [
-            ("labels", (!labels.is_empty()).then(|| labels.into())),
-            ("description", (!comment.is_empty()).then(|| comment.into())),
-            ("revoked", is_true(element.get("deleted")).then(|| true.into())),
-        ];
-        described.extend(optional.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
-        described
+        if !comment.is_empty() {
+            properties.insert("description".into(), comment.into());
+        }
+        if is_true(element.get("deleted")) {
+            properties.insert("revoked".into(), true.into());
+        }
+        properties
     }
 
     /// Returns the definition ids for a marking, and adds the definitions to the bundle.

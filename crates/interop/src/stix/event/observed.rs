@@ -56,7 +56,9 @@ impl CyberObservable {
         if value.contains(char::is_control) {
             return None;
         }
-        let one = |type_name, property, value: &str| Some(Self::of(type_name, [(Own(property), value.into())]));
+
+        let with_property =
+            |type_name, property, value: &str| Some(Self::of(type_name, [(Own(property), value.into())]));
         match type_name {
             "AS" => of_value(type_name, value).into_iter().find_map(|observable| match observable {
                 Observable::AutonomousSystem(number) => {
@@ -64,17 +66,16 @@ impl CyberObservable {
                 }
                 _ => None,
             }),
-            "filename" => one("file", "name", value),
-            "mutex" => one("mutex", "name", value),
+            "filename" => with_property("file", "name", value),
+            "mutex" => with_property("mutex", "name", value),
             // STIX requires the full hive name.
-            "regkey" if value.starts_with("HKEY_") => one("windows-registry-key", "key", value),
+            "regkey" if value.starts_with("HKEY_") => with_property("windows-registry-key", "key", value),
+
+            // A composite value becomes one observable with two properties.
             "domain|ip" => {
                 let (domain, address) = value.split_once('|')?;
-                let (Observable::Domain(domain), Observable::Address(address)) =
-                    (Observable::read(domain), Observable::read(address))
-                else {
-                    return None;
-                };
+                let Observable::Domain(domain) = Observable::read(domain) else { return None };
+                let Observable::Address(address) = Observable::read(address) else { return None };
                 let resolves = (Path("resolves_to_refs[*].value"), address.to_string().into());
                 Some(Self::of("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
             }
@@ -84,28 +85,32 @@ impl CyberObservable {
                 let hash = Hash(algorithm(&digest)?);
                 Some(Self::of("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
             }
+
             _ if PLAIN.contains(&type_name) => Self::plain(Observable::read(value), type_name.starts_with("ip-src")),
             _ => None,
         }
     }
 
+    /// Maps a value to its STIX type and property. `is_source` says which end of the traffic a host with a port is.
     fn plain(observable: Observable, is_source: bool) -> Option<Self> {
-        let one = |type_name, property, value: String| Some(Self::of(type_name, [(property, value.into())]));
+        let with_property = |type_name, property, value: String| Some(Self::of(type_name, [(property, value.into())]));
         let value = Own("value");
+
         match observable {
-            Observable::Address(IpAddr::V4(address)) => one("ipv4-addr", value, address.to_string()),
-            Observable::Address(IpAddr::V6(address)) => one("ipv6-addr", value, address.to_string()),
-            Observable::Network(IpNet::V4(network)) => one("ipv4-addr", value, network.to_string()),
-            Observable::Network(IpNet::V6(network)) => one("ipv6-addr", value, network.to_string()),
-            Observable::Domain(name) => one("domain-name", value, name.to_string()),
-            Observable::Url(url) => one("url", value, url.to_string()),
-            Observable::Mailbox(mailbox) => one("email-addr", value, mailbox.to_string()),
-            Observable::Digest(digest) => one("file", Hash(algorithm(&digest)?), digest.to_string()),
-            Observable::FuzzyHash(hash) => one("file", Hash("SSDEEP"), hash),
+            Observable::Address(IpAddr::V4(address)) => with_property("ipv4-addr", value, address.to_string()),
+            Observable::Address(IpAddr::V6(address)) => with_property("ipv6-addr", value, address.to_string()),
+            Observable::Network(IpNet::V4(network)) => with_property("ipv4-addr", value, network.to_string()),
+            Observable::Network(IpNet::V6(network)) => with_property("ipv6-addr", value, network.to_string()),
+            Observable::Domain(name) => with_property("domain-name", value, name.to_string()),
+            Observable::Url(url) => with_property("url", value, url.to_string()),
+            Observable::Mailbox(mailbox) => with_property("email-addr", value, mailbox.to_string()),
+            Observable::Digest(digest) => with_property("file", Hash(algorithm(&digest)?), digest.to_string()),
+            Observable::FuzzyHash(hash) => with_property("file", Hash("SSDEEP"), hash),
+
             Observable::Service(host, port) => {
-                let (end, end_port) =
+                let (host_path, port_path) =
                     if is_source { ("src_ref.value", "src_port") } else { ("dst_ref.value", "dst_port") };
-                let properties = [(Path(end), host.to_string().into()), (Path(end_port), port.into())];
+                let properties = [(Path(host_path), host.to_string().into()), (Path(port_path), port.into())];
                 Some(Self::of("network-traffic", properties))
             }
             _ => None,

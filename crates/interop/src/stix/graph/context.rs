@@ -105,18 +105,19 @@ impl<'g> MarkingContext<'g> {
         self.corrected.extend(corrected.map(|version| version.digest));
     }
 
-    fn add_without(&mut self, node: &Node, units: &Units, standing: StoredObjectTrust, ignored: IgnoredParts) {
-        let own = self.own;
-        let is_settled = !is_open(&node.marking);
-        let is_foreign = standing == StoredObjectTrust::Foreign;
-        let earlier = || own.versions(&node.uuid).filter(|version| version.modified <= node.modified);
-        let is_version = own.versions(&node.uuid).next().is_some();
-        let is_superseded = is_version && earlier().next().is_none();
+    /// Adds a stored object to the context, without its `ignored` parts, if it can affect the document's markings.
+    fn add_without(&mut self, node: &Node, units: &Units, trust: StoredObjectTrust, ignored: IgnoredParts) {
+        let is_foreign = trust == StoredObjectTrust::Foreign;
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
+
+        // Stricter markings of single properties carry over to the document's version, unless that is newer.
+        let is_version = self.own.versions(&node.uuid).next().is_some();
+        let is_superseded = is_version && self.own.versions(&node.uuid).all(|version| version.modified > node.modified);
         if is_version && !is_superseded && !node.is_definition() && !is_foreign && !ignored.marking {
-            self.add_parts(node, units_of_node(), standing);
+            self.add_parts(node, units_of_node(), trust);
         }
-        let counts = match standing {
+
+        let is_relevant = match trust {
             StoredObjectTrust::Trusted => {
                 self.add_corrections(node);
                 true
@@ -125,29 +126,52 @@ impl<'g> MarkingContext<'g> {
             StoredObjectTrust::Previous => {
                 // If a document has identical copies, only the last has value units.
                 self.corrected.remove(&node.digest);
-                self.corrected.extend((node.is_indicator() && !node.has_values).then_some(node.digest));
-                node.restricts_others() && is_settled
+                if node.is_indicator() && !node.has_values {
+                    self.corrected.insert(node.digest);
+                }
+                node.restricts_others() && !is_open(&node.marking)
             }
         };
-        // A pending review propagates only to dependents. Otherwise two objects would hold each other forever.
-        let is_upstream = match is_version {
-            true => earlier().any(|version| version.modified < node.modified),
-            false => own.namers.contains_key(&node.uuid),
-        };
-        let has_floor = !ignored.marking && !node.is_definition() && (is_settled || is_upstream);
-        let floor = has_floor.then(|| node.marking.clone());
-        if !counts || !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
+        if !is_relevant {
             return;
         }
-        if standing == StoredObjectTrust::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
+
+        // Many documents repeat an object, and one copy under each marking is enough.
+        let floor = if ignored.marking { None } else { self.imposed_marking(node) };
+        if !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
+            return;
+        }
+
+        // Keep the values of a restricted object, so that detectors notice if the document repeats them.
+        if trust == StoredObjectTrust::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
             let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
             self.restricted.extend(units_of_node().filter(has_values));
         }
+
         let has_publisher_label = node.has_publisher_label;
         match json_of(units_of_node().map(|unit| without_references(unit, &ignored.references))) {
             Some(json) => self.stored.objects.push(StoredObject { json, floor, has_publisher_label, is_foreign }),
             None => self.add_outline(node),
         }
+    }
+
+    /// The marking that a stored object imposes as a minimum, if any.
+    fn imposed_marking(&self, node: &Node) -> Option<Marking> {
+        if node.is_definition() {
+            return None;
+        }
+
+        // A pending review propagates only to dependents. Otherwise two objects would hold each other forever.
+        let is_version = self.own.versions(&node.uuid).next().is_some();
+        let is_upstream = if is_version {
+            self.own.versions(&node.uuid).any(|version| version.modified < node.modified)
+        } else {
+            self.own.namers.contains_key(&node.uuid)
+        };
+        if is_open(&node.marking) && !is_upstream {
+            return None;
+        }
+        Some(node.marking.clone())
     }
 
     /// Adds only the id, version and marking of an object, without its references.
@@ -166,9 +190,9 @@ impl<'g> MarkingContext<'g> {
         self.stored.objects.push(StoredObject { json, floor, has_publisher_label: false, is_foreign: false });
     }
 
-    fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: StoredObjectTrust) {
-        let counts = |unit: &Unit| standing == StoredObjectTrust::Previous || unit.type_name != REFERENCE;
-        for unit in units.filter(|unit| unit.marking != node.marking && !is_open(&unit.marking)).filter(counts) {
+    fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, trust: StoredObjectTrust) {
+        let is_relevant = |unit: &Unit| trust == StoredObjectTrust::Previous || unit.type_name != REFERENCE;
+        for unit in units.filter(|unit| unit.marking != node.marking && !is_open(&unit.marking)).filter(is_relevant) {
             for field in stated(&unit) {
                 let known = self.parts.entry((node.uuid, digest_of(field))).or_insert_with(|| unit.marking.clone());
                 *known = strictest(known, &unit.marking);
@@ -184,25 +208,33 @@ impl<'g> MarkingContext<'g> {
         if self.stored == StoredDependencies::default() && self.corrected.is_empty() {
             return Ok(alone);
         }
+
+        // Free the first result before parsing again, because a document can be large.
         drop(alone);
         let mut parsed = StixFormat.parse_with(document, &self.stored)?.pop().ok_or(ParseError::Several(0))?;
+
         if !self.corrected.is_empty() {
-            let graph = Graph::of(&parsed.object.units);
-            let is_corrected =
-                |unit: &Unit| graph.node_of(unit).is_some_and(|node| self.corrected.contains(&node.digest));
-            let kept =
-                take(&mut parsed.object.units).into_iter().filter(|unit| !(is_value(unit) && is_corrected(unit)));
-            parsed.object.units.extend(kept);
+            self.remove_corrected_values(&mut parsed.object.units);
         }
-        if !self.stored.objects.is_empty() {
-            let graph = Graph::of(&parsed.object.units);
-            let is_tighter = |(now, alone): (&Node, &Node)| {
-                !alone.marking.at_least_as_strict_as(&now.marking) && now.restricts_others()
-            };
-            let is_restricted = graph.nodes.iter().zip(&self.own.nodes).any(is_tighter);
-            parsed.warnings.extend(is_restricted.then_some(Warning::RestrictedByStored));
+        if !self.stored.objects.is_empty() && self.has_tightened_object(&parsed.object.units) {
+            parsed.warnings.push(Warning::RestrictedByStored);
         }
         Ok(parsed)
+    }
+
+    /// Removes the values of indicators that a later version has revoked or corrected.
+    fn remove_corrected_values(&self, units: &mut Units) {
+        let graph = Graph::of(units);
+        let is_corrected = |unit: &Unit| graph.node_of(unit).is_some_and(|node| self.corrected.contains(&node.digest));
+        let remaining = take(units).into_iter().filter(|unit| !(is_value(unit) && is_corrected(unit)));
+        units.extend(remaining);
+    }
+
+    /// Whether an object in `units` is restricted more than when its document was parsed by itself.
+    fn has_tightened_object(&self, units: &Units) -> bool {
+        let graph = Graph::of(units);
+        let mut pairs = graph.nodes.iter().zip(&self.own.nodes);
+        pairs.any(|(now, alone)| !alone.marking.at_least_as_strict_as(&now.marking) && now.restricts_others())
     }
 
     /// Runs `examine` on the document plus the related restricted objects, so that it detects repeats of their values.
@@ -214,26 +246,23 @@ impl<'g> MarkingContext<'g> {
         if self.restricted.is_empty() {
             return examine(parsed);
         }
+
         // Detectors split units, so only a marker shows where the document ends. No document has a second container.
         let mut marker = new_unit(UnitKind::Container, "context", &parsed.object.marking);
         marker.attributes.push(Attribute { path: vec![PathStep::Key("type".into())], value: "null".to_owned() });
         parsed.object.units.extend([marker].into_iter().chain(self.restricted.iter().cloned()));
+
         examine(parsed)?;
-        let units = take(&mut parsed.object.units).into_iter().enumerate();
-        let own = units.take_while(|(number, unit)| *number == 0 || unit.kind != UnitKind::Container);
-        own.for_each(|(_, unit)| parsed.object.units.push(unit));
-        let count = parsed.object.units.len();
-        let is_own = |number: &u32| (*number as usize) < count;
-        let mut repeats_stored = false;
-        parsed.warnings.retain(|warning| match warning {
-            Warning::Repeats { unit, source_unit, .. } => {
-                repeats_stored |= is_own(unit) && !is_own(source_unit);
-                is_own(unit) && is_own(source_unit)
+
+        // Remove the marker and the stored units again.
+        for (number, unit) in take(&mut parsed.object.units).into_iter().enumerate() {
+            if number > 0 && unit.kind == UnitKind::Container {
+                break;
             }
-            _ => true,
-        });
-        let is_told = parsed.warnings.contains(&Warning::RestrictedByStored);
-        parsed.warnings.extend((repeats_stored && !is_told).then_some(Warning::RestrictedByStored));
+            parsed.object.units.push(unit);
+        }
+
+        replace_warnings_about_stored_units(parsed);
         Ok(())
     }
 
@@ -251,6 +280,7 @@ impl<'g> MarkingContext<'g> {
                 unit.marking = floors.fold(unit.marking.clone(), |all, floor| strictest(&all, floor));
             });
         }
+
         // Fast path: without restrictions, stored objects or skipped objects, the document need not be parsed again.
         if self.stored.objects.is_empty()
             && parsed.object.units.markings().all(|marking| restriction(marking).is_none())
@@ -262,9 +292,30 @@ impl<'g> MarkingContext<'g> {
     }
 }
 
+/// Drops the warnings of repeats that involve a stored unit. If the document repeats one, adds a single general warning instead.
+fn replace_warnings_about_stored_units(parsed: &mut ParsedObject) {
+    let own_count = parsed.object.units.len();
+    let is_own = |number: &u32| (*number as usize) < own_count;
+
+    let mut repeats_stored = false;
+    parsed.warnings.retain(|warning| {
+        let Warning::Repeats { unit, source_unit, .. } = warning else { return true };
+        repeats_stored |= is_own(unit) && !is_own(source_unit);
+        is_own(unit) && is_own(source_unit)
+    });
+
+    if repeats_stored && !parsed.warnings.contains(&Warning::RestrictedByStored) {
+        parsed.warnings.push(Warning::RestrictedByStored);
+    }
+}
+
 /// Blanks the references to some ids. They keep their place, because granular markings select list members by position.
 fn without_references(mut unit: Unit, ids: &BTreeSet<ObjectUuid>) -> Unit {
-    for field in unit.attributes.iter_mut().filter(|_| !ids.is_empty()) {
+    if ids.is_empty() {
+        return unit;
+    }
+
+    for field in &mut unit.attributes {
         if text(field).is_some_and(|text| split_id(&text).is_some_and(|(_, id)| ids.contains(&id))) {
             field.value = crate::json::quoted("");
         }

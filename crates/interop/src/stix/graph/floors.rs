@@ -14,6 +14,7 @@ use crate::json::is_derived;
 /// another title, gets the strictest earlier marking.
 pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     let Some(strictest) = before.markings().cloned().reduce(|all, marking| all.merge(&marking)) else { return };
+
     let graph = Graph::of(before);
     let mut floors = HashMap::<(u64, u64), Marking>::new();
     for unit in before.iter() {
@@ -22,6 +23,7 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
             *floor = floor.merge(&unit.marking);
         }
     }
+
     let graph = Graph::of(&after.units);
     let mut container = None::<Marking>;
     after.units.change(|unit| {
@@ -29,6 +31,7 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
         let marking = own.fold(unit.marking.clone(), |all, floor| all.merge(floor));
         unit.marking = marking.merge(container.get_or_insert_with(|| marking.clone()));
     });
+
     if let Some(container) = container {
         after.marking = after.marking.merge(&container);
     }

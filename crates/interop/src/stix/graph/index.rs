@@ -27,8 +27,9 @@ pub struct Graph {
     pub(super) nodes: Vec<Node>,
     /// The position in `nodes` of each member of `objects`.
     pub(super) members: HashMap<PathStep, usize>,
-    /// Node positions by id. `namers` has the nodes that refer to each id.
+    /// The positions of the versions of each id.
     pub(super) versions: HashMap<ObjectUuid, Vec<usize>>,
+    /// The positions of the nodes that refer to each id.
     pub(super) namers: HashMap<ObjectUuid, Vec<usize>>,
     pub(super) has_bundle_marking: bool,
     pub(super) roles: OnceLock<ReferenceRoles>,

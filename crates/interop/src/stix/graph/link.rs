@@ -139,9 +139,13 @@ impl Graph {
             if node.is_definition() {
                 continue;
             }
+
             let governors = IndexedMarkingClass::all().map(Relation::Governs).chain([Relation::Targets]);
             links.extend(governors.map(|relation| Link { id: node.uuid, relation }));
-            links.extend(Link::to_namers(node.uuid).filter(|_| node.follows_others()));
+            if node.follows_others() {
+                links.extend(Link::to_namers(node.uuid));
+            }
+
             for (id, marking) in node.names.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
                 let stricter = IndexedMarkingClass::all()
                     .filter(|class| class.may_tighten(IndexedMarkingClass::of(marking)))
@@ -164,22 +168,29 @@ impl Node {
         if self.is_definition() {
             return Link::to_namers(self.uuid).collect();
         }
+
+        // Its other versions. One under the same plain TLP cannot be affected, except by a corrected indicator or a
+        // stricter property.
         let class = IndexedMarkingClass::of(&self.marking);
         let mut links = Vec::from_iter(Link::to_versions(self.uuid));
         if !self.is_indicator() && self.strictest == self.marking && class < IndexedMarkingClass::Limited {
             links.retain(|link| link.relation != Relation::Has(class));
         }
-        let weaker = || {
+
+        // The objects that refer to it, if their markings may be weaker.
+        let weaker_classes = || {
             IndexedMarkingClass::all().filter(|other| *other == IndexedMarkingClass::Open || class.may_tighten(*other))
         };
         if !is_marking_known {
-            links.extend(weaker().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
+            links.extend(weaker_classes().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
         }
+
+        // The objects that it refers to: its victim under any marking, and others if it can restrict them.
         for id in self.names.keys() {
             if self.victim == Some(*id) {
                 links.extend(Link::to_versions(*id));
             } else if self.governs.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
-                links.extend(weaker().map(|other| Link { id: *id, relation: Relation::Has(other) }));
+                links.extend(weaker_classes().map(|other| Link { id: *id, relation: Relation::Has(other) }));
             }
         }
         links
@@ -193,27 +204,47 @@ impl Node {
 
     /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.
     pub fn may_change(&self, other: &Self) -> bool {
-        let differs =
-            |own: &Marking, theirs: &Marking| !theirs.at_least_as_strict_as(own) || (is_open(theirs) && !is_open(own));
         if self.is_definition() {
             return other.definitions.contains(&self.uuid);
         }
+
+        // Another version of the same object.
         if self.uuid == other.uuid {
             let has_stricter_part = self.strictest != self.marking && self.digest != other.digest;
-            return differs(&self.marking, &other.marking)
+            return would_change(&self.marking, &other.marking)
                 || has_stricter_part
-                || self.corrects(other) && other.has_values;
+                || (self.corrects(other) && other.has_values);
         }
-        let is_named = other.names.get(&self.uuid).is_some_and(|theirs| differs(&self.marking, theirs));
+
+        // An object that refers to this one, or that this one reveals as a victim.
+        let changes_reference =
+            other.names.get(&self.uuid).is_some_and(|reference| would_change(&self.marking, reference));
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
-        let follows = self.names.contains_key(&other.uuid) && other.follows_others();
+        if changes_reference || is_new_victim {
+            return true;
+        }
+
+        // Otherwise `other` must inherit its marking from this object.
+        if !self.names.contains_key(&other.uuid) || !other.follows_others() {
+            return false;
+        }
+        if is_open(&other.marking) {
+            return true;
+        }
+        if self.governs.contains(&other.uuid) {
+            return would_change(&self.marking, &other.marking);
+        }
+
         // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.
-        let terms = || HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
-        let theirs =
-            || if self.governs.contains(&other.uuid) { other.marking.clone() } else { with(&other.marking, terms()) };
-        is_named || is_new_victim || (follows && (is_open(&other.marking) || differs(&self.marking, &theirs())))
+        let own_licences = HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
+        would_change(&self.marking, &with(&other.marking, own_licences))
     }
+}
+
+/// Whether `source` is stricter than `target` in some respect, or is final while `target` is provisional.
+fn would_change(source: &Marking, target: &Marking) -> bool {
+    !target.at_least_as_strict_as(source) || (is_open(target) && !is_open(source))
 }
 
 #[cfg(test)]

@@ -59,10 +59,13 @@ impl Graph {
         let mut graph = Self::default();
         for (number, unit) in units.iter().enumerate() {
             let Some(step) = member_of(&unit) else {
+                // The unit belongs to the bundle itself, not to one of its objects.
                 let mut properties = unit.attributes.iter().filter_map(|field| keys(field).next());
                 graph.has_bundle_marking |= properties.any(|key| key.contains("marking") || key == "labels");
                 continue;
             };
+
+            // An object can be cut into several units. The first of them creates its node.
             let position = *graph.members.entry(step.clone()).or_insert(graph.nodes.len());
             if position == graph.nodes.len() {
                 graph.nodes.push(Node::new(unit.marking.clone()));
@@ -71,10 +74,12 @@ impl Graph {
                 node.add(number, &unit);
             }
         }
+
+        // Index the nodes by their own ids, and by the ids that they refer to.
         for (position, node) in graph.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
             graph.versions.entry(node.uuid).or_default().push(position);
-            for named in node.names.keys().chain(&node.definitions) {
-                graph.namers.entry(*named).or_default().push(position);
+            for target in node.names.keys().chain(&node.definitions) {
+                graph.namers.entry(*target).or_default().push(position);
             }
         }
         graph

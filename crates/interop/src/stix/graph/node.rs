@@ -82,6 +82,7 @@ struct DetectionFields {
 }
 
 impl Node {
+    /// Creates an empty node under the marking of its first unit. [`Self::add`] fills in the rest from each unit.
     pub(super) fn new(marking: Marking) -> Self {
         Self {
             uuid: ObjectUuid([0; 16]),
@@ -109,13 +110,19 @@ impl Node {
     pub(super) fn add(&mut self, number: usize, unit: &Unit) {
         self.units.push(number);
         self.has_values |= is_value(unit);
-        if let Some((id, uuid)) = property(unit, "id").and_then(|id| Some((id.clone(), split_id(&id)?.1))) {
-            (self.id, self.uuid, self.marking) = (id.into_owned(), uuid, unit.marking.clone());
+
+        if let Some(id) = property(unit, "id")
+            && let Some((_, uuid)) = split_id(&id)
+        {
+            self.id = id.into_owned();
+            self.uuid = uuid;
+            self.marking = unit.marking.clone();
             self.read_properties(unit);
         }
         if unit.type_name != REFERENCE && stated(unit).next().is_some() {
             self.strictest = self.strictest.merge(&unit.marking);
         }
+
         let is_2_1 = self.is_shared() || field(unit, "spec_version").is_some();
         for field in stated(unit) {
             // A sum, because the order of fields depends on how the object is cut.
@@ -134,10 +141,12 @@ impl Node {
             }
             _ => false,
         };
+
         if matches!(property(unit, "relationship_type").as_deref(), Some("targets" | "compromises")) {
             self.victim = property(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
             self.governs.extend(self.victim);
         }
+
         self.detection = property(unit, "pattern").map(|pattern| DetectionFields {
             pattern: HASHER.hash_one(pattern),
             is_revoked: field(unit, "revoked").is_some_and(|field| field.value == "true"),
@@ -145,30 +154,56 @@ impl Node {
         });
     }
 
+    /// Records the marking definition or the other objects that a field refers to.
     fn add_ids(&mut self, field: &Attribute, unit: &Unit, is_2_1: bool) {
         let key = keys(field).nth(1).unwrap_or_default();
-        let long_text = (field.value.len() > DEFINITION.len()).then(|| text(field)).flatten();
-        if let Some(id) = long_text.filter(|text| text.starts_with(DEFINITION) && key != "id") {
-            if key == "object_marking_refs" {
-                // The publisher's label uses TLP 1 ids only for STIX 2.0.
-                let is_label = |tlp: &Tlp| [true, is_2_1].iter().any(|is_2_1| id_of_colour(*tlp, *is_2_1) == id);
-                self.has_colour |= colour_of(&id).is_some();
-                self.last_colour = colour_of(&id).filter(is_label);
-            }
-            return self.definitions.extend(split_id(&id).filter(|_| !is_well_known(&id)).map(|(_, uuid)| uuid));
+
+        // The length is tested first, so that short values need not be decoded.
+        if field.value.len() > DEFINITION.len()
+            && key != "id"
+            && let Some(id) = text(field)
+            && id.starts_with(DEFINITION)
+        {
+            self.add_definition_reference(&id, key, is_2_1);
+            return;
         }
+
         each_id(field, &mut |(_, id)| {
-            if id != self.uuid {
-                let governs = match self.type_name() {
-                    "note" | "opinion" => false,
-                    "report" | "grouping" if key == "created_by_ref" => true,
-                    type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
-                };
-                self.names.entry(id).or_insert_with(|| unit.marking.clone());
-                self.governs.extend(governs.then_some(id));
-                self.creator = self.creator.or((key == "created_by_ref").then_some(id));
+            if id == self.uuid {
+                return;
+            }
+            self.names.entry(id).or_insert_with(|| unit.marking.clone());
+
+            // A container passes its marking on to its members, and a report also to its author.
+            let passes_marking = match self.type_name() {
+                "note" | "opinion" => false,
+                "report" | "grouping" if key == "created_by_ref" => true,
+                type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
+            };
+            if passes_marking {
+                self.governs.insert(id);
+            }
+
+            if key == "created_by_ref" && self.creator.is_none() {
+                self.creator = Some(id);
             }
         });
+    }
+
+    /// Records that the property `key` refers to the marking definition `id`.
+    fn add_definition_reference(&mut self, id: &str, key: &str, is_2_1: bool) {
+        if key == "object_marking_refs" {
+            // The publisher's label uses TLP 1 ids only for STIX 2.0.
+            let is_label = |tlp: &Tlp| id_of_colour(*tlp, true) == id || id_of_colour(*tlp, is_2_1) == id;
+            self.has_colour |= colour_of(id).is_some();
+            self.last_colour = colour_of(id).filter(is_label);
+        }
+
+        if let Some((_, uuid)) = split_id(id)
+            && !is_well_known(id)
+        {
+            self.definitions.insert(uuid);
+        }
     }
 
     /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are common and have no effect.

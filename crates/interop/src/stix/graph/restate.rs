@@ -109,12 +109,12 @@ pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool
     let value = json::parse_large(document)?;
     let edit = |_, object: &json::Value<'_>| {
         split_id(&text(object, "id")?).filter(|(_, id)| inherits(id))?;
-        let mut kept = strings(object, "object_marking_refs");
-        kept.retain(|id| colour_of(id).is_none());
+        let mut marking_refs = strings(object, "object_marking_refs");
+        marking_refs.retain(|id| colour_of(id).is_none());
         let mut edited = ObjectEditor::of(object);
-        match kept.is_empty() {
+        match marking_refs.is_empty() {
             true => edited.remove("object_marking_refs"),
-            false => edited.set("object_marking_refs", serde_json::json!(kept).to_string()),
+            false => edited.set("object_marking_refs", serde_json::json!(marking_refs).to_string()),
         }
         Some(edited.finish())
     };
@@ -156,7 +156,9 @@ pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) ->
     with_header(document, |header| {
         header.version = Some(version.0);
         let cause = quoted(&header.uuid.hyphenated());
-        header.other.extend(is_restated.then(|| (RESTATED.to_owned(), cause)));
+        if is_restated {
+            header.other.push((RESTATED.to_owned(), cause));
+        }
     })
 }
 
@@ -181,6 +183,7 @@ pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeS
     let value = json::parse_large(document).ok()?;
     let document = StixDocument::of(&value).ok()?;
     let header = Some(document.header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
+
     let mut labels = BTreeSet::new();
     let mut others = Vec::new();
     for (position, object) in (0..).zip(document.objects()) {
@@ -193,6 +196,7 @@ pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeS
             others.push((position, last));
         }
     }
+
     let positions: BTreeSet<u32> =
         others.into_iter().filter(|(_, last)| labels.contains(last)).map(|(at, _)| at).collect();
     (!positions.is_empty()).then_some((header.uuid, ObjectVersion(header.version?), positions))

@@ -13,6 +13,8 @@ use super::node::ExplicitMarking;
 use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
 
 impl ReferenceRoles {
+    /// Finds the roles in which a document refers to each id, and from those the objects that it marks
+    /// independently.
     fn of(graph: &Graph) -> Self {
         let mut roles = Self::default();
         for node in graph.nodes() {
@@ -24,6 +26,8 @@ impl ReferenceRoles {
                 roles.translated.extend(node.names.keys());
             }
         }
+
+        // Walk from the reports to their members, and on to whatever those contain.
         let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report()));
         while let Some(container) = containers.pop() {
             for id in container.governs.iter().filter(|id| container.victim != Some(**id)) {
@@ -32,16 +36,24 @@ impl ReferenceRoles {
                 }
             }
         }
-        let is_independent = |node: &Node| {
-            let is_reusable = node.is_knowledge() || roles.creators.contains(&node.uuid);
-            if roles.reported.contains(&node.uuid) {
-                return is_reusable || node.is_labelled();
+
+        let mut independent = HashSet::new();
+        for id in graph.versions.keys() {
+            if graph.versions(id).all(|node| roles.is_marked_independently(graph, node)) {
+                independent.insert(*id);
             }
-            // A label alone does not show independence: polling a feed labels every object, even a restricted report's indicator.
-            is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.namers.contains_key(&node.uuid))
-        };
-        let independent = graph.versions.keys().filter(|id| graph.versions(id).all(is_independent)).copied().collect();
+        }
         Self { independent, ..roles }
+    }
+
+    fn is_marked_independently(&self, graph: &Graph, node: &Node) -> bool {
+        let is_reusable = node.is_knowledge() || self.creators.contains(&node.uuid);
+        if self.reported.contains(&node.uuid) {
+            return is_reusable || node.is_labelled();
+        }
+
+        // A label alone does not show independence: polling a feed labels every object, even a restricted report's indicator.
+        is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.namers.contains_key(&node.uuid))
     }
 }
 
@@ -137,6 +149,7 @@ impl<'g> InheritanceScope<'g> {
         if self.ignores_copy(graph, node, units) {
             return None;
         }
+
         if self.own.versions.contains_key(&node.uuid) {
             // A stored relationship may be strict only because of its source or target, so it is treated like a reusable object.
             let is_independent = (graph.is_reusable(node) || node.type_name() == "relationship")
@@ -146,6 +159,7 @@ impl<'g> InheritanceScope<'g> {
                 && graph.is_raised(node, units);
             return Some(IgnoredParts { marking, ..IgnoredParts::default() });
         }
+
         let references =
             BTreeSet::from_iter(node.names.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
         let is_related = node.is_definition()
@@ -156,27 +170,44 @@ impl<'g> InheritanceScope<'g> {
 
     /// Whether to ignore a stored copy: it only inherited its marking, and this or another document marks the object itself.
     pub(super) fn ignores_copy(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
-        let roles = self.own.roles();
         let id = &node.uuid;
         let has_other_source = if self.own.versions.contains_key(id) {
-            let has_only_label = node.has_publisher_label && node.last_colour == Some(node.marking.tlp);
-            let label_suffices = has_only_label || self.is_reassessing;
-            roles.independent.contains(id)
-                || self.own.versions(id).all(|own| own.states_colour() || (label_suffices && own.is_labelled()))
+            self.marks_own_copy(node)
         } else if self.own.namers.contains_key(id) {
-            let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
-            let mut namers = self.own.at(self.own.namers.get(id));
-            // Without its report, the copy would look unlabelled and hold back the objects that refer to it.
-            let adds_nothing = !node.class().is_restricted()
-                && node.names.keys().all(|named| !self.own.versions.contains_key(named))
-                && namers.all(|namer| namer.marking.at_least_as_strict_as(&node.strictest));
-            adds_nothing
-                || (is_listed && !roles.discussed.contains(id))
-                || (roles.creators.contains(id) && graph.roles().creators.contains(id))
+            self.can_refer_without_copy(graph, node)
         } else {
             false
         };
+
         (has_other_source || self.is_released_more_widely(id, node)) && graph.only_inherits(node, units)
+    }
+
+    /// Whether the document has a marking of its own for its copy of the stored object `node`.
+    fn marks_own_copy(&self, node: &Node) -> bool {
+        if self.own.roles().independent.contains(&node.uuid) {
+            return true;
+        }
+
+        let has_only_label = node.has_publisher_label && node.last_colour == Some(node.marking.tlp);
+        let label_suffices = has_only_label || self.is_reassessing;
+        self.own.versions(&node.uuid).all(|own| own.states_colour() || (label_suffices && own.is_labelled()))
+    }
+
+    /// Whether the document's references to the stored object `node` need not take on the marking of that copy.
+    fn can_refer_without_copy(&self, graph: &Graph, node: &Node) -> bool {
+        let roles = self.own.roles();
+        let id = &node.uuid;
+
+        // Without its report, the copy would look unlabelled and hold back the objects that refer to it.
+        let mut referrers = self.own.at(self.own.namers.get(id));
+        let adds_nothing = !node.class().is_restricted()
+            && node.names.keys().all(|target| !self.own.versions.contains_key(target))
+            && referrers.all(|referrer| referrer.marking.at_least_as_strict_as(&node.strictest));
+
+        let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
+        adds_nothing
+            || (is_listed && !roles.discussed.contains(id))
+            || (roles.creators.contains(id) && graph.roles().creators.contains(id))
     }
 
     fn ignores_reference(&self, graph: &Graph, node: &Node, id: &ObjectUuid) -> bool {
@@ -184,10 +215,12 @@ impl<'g> InheritanceScope<'g> {
         let Some(own) = self.own.versions(id).next() else {
             return has_copy && node.victim != Some(*id) && self.is_released_more_widely(id, node);
         };
+
         // Who was attacked is a fact about the object, and not a marking of one copy.
         if node.victim == Some(*id) && !own.is_knowledge() {
             return false;
         }
+
         let roles = self.own.roles();
         // A reference applies to the copy in its own document. If there is none, it applies to all copies except reusable ones.
         (has_copy && roles.independent.contains(id))

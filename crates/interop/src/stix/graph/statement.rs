@@ -13,8 +13,8 @@ use crate::format::{ParsedObject, Warning, new_object};
 use crate::labelling::StatedHandling;
 use crate::stix::document::{ObjectEditor, strings};
 use crate::stix::meanings::MarkingDefinitions;
+use crate::stix::object_analysis::stated_role;
 use crate::stix::object_markings::ObjectMarkings;
-use crate::stix::survey::stated_role;
 use crate::stix::validate::split_id;
 use crate::stix::{STIX_MEDIA_TYPE, StixFormat};
 use crate::{json, signs};
@@ -46,31 +46,50 @@ impl Graph {
             && self.statement(node, units) == ExplicitMarking::Nothing
     }
 
+    /// Rebuilds a stored object's JSON, and reads the marking that its producer wrote there. `None` if it cannot be
+    /// read.
     fn read_statement(&self, node: &Node, units: &Units) -> Option<ExplicitMarking> {
-        let own = Vec::from_iter(units.at(node.units.iter().copied()).map(UnitRef::into_owned));
-        let text = json_of(own.iter().cloned())?;
+        let own_units = Vec::from_iter(units.at(node.units.iter().copied()).map(UnitRef::into_owned));
+        let text = json_of(own_units.iter().cloned())?;
         let object = json::parse_large(text.as_bytes()).ok()?;
+
         let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
             definitions.add(&object, &mut Vec::new());
             return Some(ExplicitMarking::of(definitions.resolve(&node.id, &mut Vec::new())));
         }
-        let mut references = strings(&object, "object_marking_refs");
-        let mut edited = ObjectEditor::of(&object);
-        if !references.is_empty() {
-            references.truncate(references.len() - usize::from(node.has_publisher_label));
-            references.retain(|id| !split_id(id).is_some_and(|(_, uuid)| self.defines_only_terms(&uuid, units)));
-            edited.set("object_marking_refs", serde_json::json!(references).to_string());
-        }
-        let edited = edited.finish();
-        let object = json::parse_large(edited.as_bytes()).ok()?;
-        let markings = ObjectMarkings::of(&object, "", &mut definitions, &mut Vec::new());
+
+        let producer_text = self.keep_producer_restrictions(node, &object, units);
+        let producer_object = json::parse_large(producer_text.as_bytes()).ok()?;
+        let markings = ObjectMarkings::of(&producer_object, "", &mut definitions, &mut Vec::new());
         let tlp = markings.whole.tlp.unwrap_or(Tlp::Clear);
-        let states_more = markings.parts.into_values().any(|part| {
-            !matches!(ExplicitMarking::of(part), ExplicitMarking::Nothing | ExplicitMarking::Tlp(Tlp::Clear))
-        }) || stated_role(&object) > Some(IdentifierRole::Attacker)
-            || has_sign(units.first()?.into_owned(), own, tlp)?;
-        Some(if states_more { ExplicitMarking::Other } else { ExplicitMarking::of(markings.whole) })
+
+        // A restricted property, a protected role, or words such as "do not share" say more than a TLP can.
+        let mut part_markings = markings.parts.into_values().map(ExplicitMarking::of);
+        let has_restricted_part =
+            part_markings.any(|part| !matches!(part, ExplicitMarking::Nothing | ExplicitMarking::Tlp(Tlp::Clear)));
+        if has_restricted_part
+            || stated_role(&producer_object) > Some(IdentifierRole::Attacker)
+            || has_sign(units.first()?.into_owned(), own_units, tlp)?
+        {
+            return Some(ExplicitMarking::Other);
+        }
+        Some(ExplicitMarking::of(markings.whole))
+    }
+
+    /// Returns the object's JSON without its references to the publisher's label and to mere terms of use.
+    fn keep_producer_restrictions(&self, node: &Node, object: &json::Value<'_>, units: &Units) -> String {
+        let mut references = strings(object, "object_marking_refs");
+        let mut editor = ObjectEditor::of(object);
+        if !references.is_empty() {
+            // The publisher's label is always the last reference.
+            if node.has_publisher_label {
+                references.pop();
+            }
+            references.retain(|id| !split_id(id).is_some_and(|(_, uuid)| self.defines_only_terms(&uuid, units)));
+            editor.set("object_marking_refs", serde_json::json!(references).to_string());
+        }
+        editor.finish()
     }
 
     fn defines_only_terms(&self, id: &ObjectUuid, units: &Units) -> bool {
