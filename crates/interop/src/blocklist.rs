@@ -92,9 +92,11 @@ impl BlockListForm {
     /// Whether the guard excludes the value with this form and text. Each half of a composite value is checked by itself, because a
     /// malicious domain often resolves to a benign shared address.
     pub fn is_benign(self, text: &str, guard: &Guard) -> bool {
-        let reason = match self.rule_type().filter(|_| self.kind() == "other") {
-            Some(name) => guard.check_typed(name, text, &observables_of(name, MispSchema::type_named(name), text)),
-            None => {
+        let reason = match self.rule_type() {
+            Some(name) if self.kind() == "other" => {
+                guard.check_typed(name, text, &observables_of(name, MispSchema::type_named(name), text))
+            }
+            _ => {
                 // The general parser tries names last, which costs more than the check itself.
                 let domain = if self.kind() == "domain" { DomainName::new(text) } else { None };
                 guard.check(&domain.map_or_else(|| Observable::read(text), Observable::Domain))
@@ -121,39 +123,52 @@ impl BlockListForm {
 /// The values of an indicator that some syntax can express, whether or not it is fit for detection.
 pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     let type_name = indicator.type_name.as_str();
-    let listed = |observable: &Observable| {
-        let value = without_port(observable);
-        let kind = kind_of(&value)?;
-        let text = value.to_string();
-        let form = BlockListForm {
-            kind: position(&KINDS, kind),
-            in_text: is_plain_line(&text),
-            in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
-            and_below: kind == "domain" && !type_name.starts_with("hostname"),
-            ..BlockListForm::NONE
-        };
-        Some(BlockListValue { text, pattern: String::new(), form })
-    };
-    let mut values: Vec<BlockListValue> = indicator.observables.iter().filter_map(listed).collect();
+    let mut values: Vec<BlockListValue> =
+        indicator.observables.iter().filter_map(|observable| to_list_value(observable, type_name)).collect();
+
+    // Each half of a composite value gets its own Suricata rules, so that either can be removed from the list separately.
     if type_name == "domain|ip" {
-        // Each half of a composite value gets its own rules, so that either can be removed from the list separately.
         for value in &mut values {
-            let half = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
-            if has_rules(half, &value.text) {
-                value.form.rule_type = position(&RULE_VALUE_TYPES, half);
+            let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
+            if has_rules(half_type, &value.text) {
+                value.form.rule_type = position(&RULE_VALUE_TYPES, half_type);
             }
         }
-    } else if let Some(plain) = plain_value(type_name, &indicator.value).filter(|plain| has_rules(type_name, plain)) {
-        let rule_type = position(&RULE_VALUE_TYPES, type_name);
-        if let Some(first) = values.first_mut() {
-            first.form.rule_type = rule_type;
-            first.pattern = if first.text == plain { String::new() } else { plain };
-        } else {
-            let form = BlockListForm { rule_type, ..BlockListForm::NONE };
-            values.push(BlockListValue { text: plain, pattern: String::new(), form });
-        }
+        return values;
+    }
+
+    let Some(pattern) = plain_value(type_name, &indicator.value) else { return values };
+    if !has_rules(type_name, &pattern) {
+        return values;
+    }
+
+    // Any other indicator has one set of rules, which goes with its first value.
+    let rule_type = position(&RULE_VALUE_TYPES, type_name);
+    if let Some(first) = values.first_mut() {
+        first.form.rule_type = rule_type;
+        first.pattern = if first.text == pattern { String::new() } else { pattern };
+    } else {
+        // Only Suricata rules can express this value.
+        let form = BlockListForm { rule_type, ..BlockListForm::NONE };
+        values.push(BlockListValue { text: pattern, pattern: String::new(), form });
     }
     values
+}
+
+/// Converts an observable for text lists and zones, without Suricata rules. `None` if lists have no values of its kind.
+fn to_list_value(observable: &Observable, type_name: &str) -> Option<BlockListValue> {
+    let value = without_port(observable);
+    let kind = kind_of(&value)?;
+    let text = value.to_string();
+
+    let form = BlockListForm {
+        kind: position(&KINDS, kind),
+        in_text: is_plain_line(&text),
+        in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
+        and_below: kind == "domain" && !type_name.starts_with("hostname"),
+        ..BlockListForm::NONE
+    };
+    Some(BlockListValue { text, pattern: String::new(), form })
 }
 
 fn position(names: &[&str], name: &str) -> u8 {

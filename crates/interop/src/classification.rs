@@ -18,22 +18,28 @@ pub(crate) enum HostRole {
 }
 
 impl HostRole {
-    /// `None` for a type that IntelMQ does not have.
+    /// Maps IntelMQ's `classification.type` to the role of the reported host. `None` for a type that IntelMQ does
+    /// not have.
     pub(crate) fn of(classification: &str) -> Option<Self> {
         Some(match classification {
             "brute-force" | "ddos" | "dos" | "exploit" | "ids-alert" | "sabotage" | "scanner" | "sniffing" | "spam" => {
                 Self::Attacker
             }
+
             "blacklist" | "c2-server" | "dga-domain" | "malware" | "malware-configuration" => Self::Infrastructure,
             "malware-distribution" | "masquerade" | "phishing" | "social-engineering" => Self::Infrastructure,
+
             "copyright" | "harmful-speech" | "proxy" | "tor" | "violence" => Self::Informational,
+
             "application-compromise" | "burglary" | "data-leak" | "data-loss" | "ddos-amplifier" => Self::Victim,
             "infected-system" | "information-disclosure" | "misconfiguration" | "outage" => Self::Victim,
             "potentially-unwanted-accessible" | "privileged-account-compromise" | "system-compromise" => Self::Victim,
             "unauthorised-information-access" | "unauthorised-information-modification" => Self::Victim,
             "unauthorized-use-of-resources" | "unprivileged-account-compromise" => Self::Victim,
             "vulnerable-system" | "weak-crypto" => Self::Victim,
+
             "other" | "test" | "undetermined" => Self::Unknown,
+
             // The names of IntelMQ 2, which IntelMQ 3 still reads.
             "c&c" | "c2server" | "dga domain" | "malware configuration" => Self::Infrastructure,
             "ids alert" => Self::Attacker,
@@ -44,7 +50,8 @@ impl HostRole {
         })
     }
 
-    /// Like `of`, but also accepts the categories of n6, Team Cymru, Shadowserver and similar feeds, ignoring case and separators.
+    /// Accepts IntelMQ's types and the categories of n6, Team Cymru, Shadowserver and similar feeds, ignoring case
+    /// and separators.
     pub(crate) fn of_category(category: &str) -> Option<Self> {
         let name = category.trim().to_lowercase().replace([' ', '_'], "-");
         Some(match name.as_str() {

@@ -74,25 +74,36 @@ impl StatedDates {
         self.observed
     }
 
+    /// Reads the date that one field states, if any. A date of reporting is ranked by how much of the object it
+    /// speaks for.
     fn of_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
         let type_name = unit.type_name.as_str();
-        let time = || time_of(&text(field).filter(|_| field.coarser_of().is_none())?);
+        // A generalised form of a time is not a date that the author stated.
+        let time = || if field.coarser_of().is_some() { None } else { time_of(&text(field)?) };
         let reported = |rank: u8, time: Option<u64>| Some(Self { reported: Some((rank, time?)), observed: None });
         let is_stix_property = || unit.kind == UnitKind::Object && is_stix_property(field);
+
         match keys(field).next_back()? {
+            // STIX.
             "published" if type_name == "report" && is_stix_property() => reported(OF_OBJECT, time()),
             "created" if is_stix_property() && !STIX_REUSED.contains(&type_name) => {
                 let is_heading = matches!(type_name, "report" | "grouping" | "incident");
                 reported(if is_heading { OF_HEADING } else { OF_PART }, time())
             }
+
+            // CSAF, IntelMQ and detection rules.
             "initial_release_date" => reported(OF_OBJECT, time()),
             "time.observation" => reported(OF_PART, time()),
             "text" if matches!(type_name, "sigma" | "yara") => reported(OF_PART, date_of_rule(&text(field)?)),
+
+            // Times of the activity itself, in any format.
             "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
             | "aware_at" => {
                 let time = time().filter(|time| is_observation(unit, field, *time))?;
                 Some(Self { reported: None, observed: Some((time, time)) })
             }
+
+            // The object's own date, such as that of a MISP event.
             key if (key == "date" || unit.kind == UnitKind::Container)
                 && schema.roles(unit, field).has(FieldRoles::DATE) =>
             {

@@ -64,6 +64,7 @@ pub enum ObjectFeature {
 /// Calls `visit` for each occurrence of a feature in an object.
 pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(ObjectFeature, OccurrenceEffect)) {
     let cited = citations(schema, units);
+
     // In STIX, an indicator's values are units of their own, without its description.
     let described = units.of_kind(UnitKind::Object).filter(|unit| describes_stock_file(unit, "description"));
     let tools = BTreeSet::from_iter(described.filter_map(|unit| stix_object_of(&unit).cloned()));
@@ -74,6 +75,7 @@ pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(Ob
             || stix_object_of(unit).is_some_and(|object| tools.contains(object))
             || element_in(unit, "Object").is_some_and(|object| sections.contains(object))
     };
+
     for (position, unit) in units.iter().enumerate() {
         let is_cited = cited.contains(&position);
         for (feature, effect) in of_unit(schema, &unit) {
@@ -124,40 +126,65 @@ fn stix_object_of(unit: &Unit) -> Option<&PathStep> {
     }
 }
 
+/// Lists the values and topics of a unit, each with how strongly it relates the unit's object to others.
 fn of_unit(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
-    let is_muted = schema.is_deleted(unit) || is_exempt(unit);
-    let effect = |relates: bool, is_in_passing: bool| match (relates && !is_muted, is_in_passing) {
-        (true, false) => OccurrenceEffect::Relates,
-        (true, true) => OccurrenceEffect::Supports,
-        (false, _) => OccurrenceEffect::Counts,
-    };
-    let stated = Vec::from_iter(stated_values(schema, unit));
-    // The domain of a mailbox is its provider's, and a URL that STIX merely observes is often an article.
-    let has_foreign_host = stated.iter().any(|value| match value {
-        Observable::Mailbox(_) => true,
-        Observable::Url(_) => stix_object_of(unit).is_some() && !schema.is_for_detection(unit),
-        _ => false,
-    });
-    let has_url = stated.iter().any(|value| matches!(value, Observable::Url(_)));
-    let stated = stated.into_iter().map(|value| {
-        let is_domain = matches!(value, Observable::Domain(_));
-        let is_ignored = (is_domain && has_foreign_host) || is_incidental(schema, unit, &value);
-        (ObjectFeature::Value(value), effect(!is_ignored, is_domain && has_url))
-    });
-    let mentioned = mentioned_in(schema, unit).into_iter().map(|value| {
-        let relates = matches!(value, Observable::Address(_) | Observable::Digest(_) | Observable::Vulnerability(_));
-        (ObjectFeature::Value(value), effect(relates, true))
-    });
-    let topics = topics(schema, unit).into_iter().filter_map(|topic| {
+    let mut features = collect_stated_features(schema, unit);
+
+    // A value in prose is weak evidence, and a name there is usually that of a source.
+    for value in mentioned_in(schema, unit) {
+        let effect = match value {
+            Observable::Address(_) | Observable::Digest(_) | Observable::Vulnerability(_) => OccurrenceEffect::Supports,
+            _ => OccurrenceEffect::Counts,
+        };
+        features.push((ObjectFeature::Value(value), effect));
+    }
+
+    for topic in topics(schema, unit) {
         let relates = match topic.kind {
-            TopicKind::Vulnerability | TopicKind::Product => return None,
+            TopicKind::Vulnerability | TopicKind::Product => continue,
             // STIX's `tool` is legitimate software, but ATT&CK and MISP's galaxies also list malware under that type.
             TopicKind::Malware => !is_public_tool(&topic) && (unit.type_name != "tool" || is_background(unit)),
             TopicKind::Actor | TopicKind::Campaign | TopicKind::Technique => true,
         };
-        Some((ObjectFeature::Topic(topic), effect(relates, false)))
+        let effect = if relates { OccurrenceEffect::Relates } else { OccurrenceEffect::Counts };
+        features.push((ObjectFeature::Topic(topic), effect));
+    }
+
+    // A unit that is deleted or exempt from correlation links nothing, but still shows how common its features are.
+    if schema.is_deleted(unit) || is_exempt(unit) {
+        for (_, effect) in &mut features {
+            *effect = OccurrenceEffect::Counts;
+        }
+    }
+    features
+}
+
+/// Lists an indicator's value and its parts, each with how strongly it relates the unit's object to others.
+fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
+    let values = Vec::from_iter(stated_values(schema, unit));
+
+    // The domain of a mailbox is its provider's, and a URL that STIX merely observes is often an article.
+    let has_foreign_host = values.iter().any(|value| match value {
+        Observable::Mailbox(_) => true,
+        Observable::Url(_) => stix_object_of(unit).is_some() && !schema.is_for_detection(unit),
+        _ => false,
     });
-    stated.chain(mentioned).chain(topics).collect()
+    let has_url = values.iter().any(|value| matches!(value, Observable::Url(_)));
+
+    let mut features = Vec::new();
+    for value in values {
+        let is_domain = matches!(value, Observable::Domain(_));
+        let effect = if (is_domain && has_foreign_host) || is_incidental(schema, unit, &value) {
+            OccurrenceEffect::Counts
+        } else if is_domain && has_url {
+            // The host of a URL needs further evidence to link two objects.
+            OccurrenceEffect::Supports
+        } else {
+            OccurrenceEffect::Relates
+        };
+        features.push((ObjectFeature::Value(value), effect));
+    }
+    features
 }
 
 /// An indicator's value and its parts, such as the host of a URL. Omits free text and generalised values.

@@ -157,8 +157,11 @@ impl<'a> ListDocument<'a> {
     ) -> Option<Edition> {
         let ListEvent { header, info, published, mut tags, attributes } = self.event;
         let header = header?;
+
+        // The same owner and name always give the same UUID, so each edition replaces the one before.
         let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
         let uuid = keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
+
         let mut values = HashSet::with_capacity(attributes.len());
         let mut members = Vec::with_capacity(attributes.len());
         for raw in &attributes {
@@ -166,23 +169,26 @@ impl<'a> ListDocument<'a> {
             if is_excluded(&value) || is_excluded(&comment) {
                 continue;
             }
+
             let mut id = keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
             // The importer can give one value twice, if it corrects the type of one of them. Each keeps its own labels.
             if values.contains(&id) {
-                id = keyed_uuid(
-                    secret,
-                    &[[id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat().as_slice()],
-                );
+                let id_and_position = [id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat();
+                id = keyed_uuid(secret, &[&id_and_position]);
             }
             values.insert(id);
+            // Drop the opening brace, so that the UUID can be written in front of the other fields.
             members.push((id, raw.get().strip_prefix('{')?));
         }
-        // In alphabetical order, the neighbours of a withheld value would give it away.
+
+        // Sort by UUID: in alphabetical order, the neighbours of a withheld value would give it away.
         members.sort_unstable();
-        let mut names = tags.iter().filter_map(|tag| tag.get("name")?.as_str());
-        let has_label = names.any(|name| name.strip_prefix("tlp:").is_some_and(|rest| !rest.starts_with("ex:")));
+
+        let has_label = has_tlp_tag(&tags);
         tags.push(serde_json::json!({ "name": FEED_TAG }));
         let tags = serde_json::Value::from(tags);
+
+        // Write the JSON by hand, so that the attributes are copied as they are.
         let mut document = format!(
             r#"{{"Event":{{"uuid":"{}","info":{info},"published":{published},"Tag":{tags},"Attribute":["#,
             uuid.hyphenated()
@@ -192,9 +198,15 @@ impl<'a> ListDocument<'a> {
             document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", *fields]);
         }
         document.push_str("]}}");
+
         let excluded = attributes.len() - members.len();
         Some(Edition { header, uuid, document: document.into_bytes(), values, excluded, has_label })
     }
+}
+
+fn has_tlp_tag(tags: &[serde_json::Value]) -> bool {
+    let mut names = tags.iter().filter_map(|tag| tag.get("name")?.as_str());
+    names.any(|name| name.strip_prefix("tlp:").is_some_and(|rest| !rest.starts_with("ex:")))
 }
 
 /// A version 4 UUID with which nobody who lacks the secret can confirm a guess of `parts`.

@@ -74,10 +74,13 @@ impl Fingerprint {
 
 /// The fingerprints of a unit. The object's title is ignored, so that renaming a file does not change them.
 pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
+    // Unrelated documents share the entries of public catalogues.
     if CATALOGUE_TYPES.contains(&unit.type_name.as_str()) && unit.kind != UnitKind::Attribute {
         return Vec::new();
     }
-    let mut found = Vec::new();
+
+    // Fingerprint the texts, and pick out the first value and times for the steps below.
+    let mut fingerprints = Vec::new();
     let mut value = None;
     let mut modified = None;
     let mut first_seen = None;
@@ -89,24 +92,35 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
         } else if roles.has(FieldRoles::VALUE) {
             value = value.or(Some(text));
         } else if !roles.has(FieldRoles::PUBLIC) || roles.has(FieldRoles::ATTACHMENT) {
-            found.extend(of_text(roles, &text));
+            fingerprints.extend(of_text(roles, &text));
         }
     }
+
+    // Recognise the element by its id.
     let is_versioned = modified.is_some();
     let is_own_element = unit.kind != UnitKind::Container && schema.unit_role(unit) != UnitRole::Derived;
-    if let Some(element) = unit.uuid.filter(|_| is_own_element) {
-        found.extend(modified.map(|modified| Fingerprint::Version { element, modified }));
-        found.push(Fingerprint::Element { element, is_versioned });
+    if is_own_element && let Some(element) = unit.uuid {
+        if let Some(modified) = modified {
+            fingerprints.push(Fingerprint::Version { element, modified });
+        }
+        fingerprints.push(Fingerprint::Element { element, is_versioned });
     }
+
+    // Recognise it by its value, unless that is so short or common that it recurs by chance.
     let kind = schema.value_type(unit).map(|value_type| value_type.kind);
     let is_common = matches!(kind, Some(ValueKind::Generic | ValueKind::Term | ValueKind::Demographic));
-    if let Some(value) = value.filter(|value| value.len() >= VALUE_BYTES_MIN && !is_common) {
+    if let Some(value) = value
+        && value.len() >= VALUE_BYTES_MIN
+        && !is_common
+    {
         let value = Observable::read_value(&value).to_string();
-        let observed = |first_seen| Fingerprint::Observation { value: value.clone(), first_seen, is_versioned };
-        found.extend(first_seen.map(observed));
-        found.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
+        if let Some(first_seen) = first_seen {
+            fingerprints.push(Fingerprint::Observation { value: value.clone(), first_seen, is_versioned });
+        }
+        fingerprints.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
     }
-    found
+
+    fingerprints
 }
 
 /// The fingerprints that a cell of a list can have, whether it becomes a value or a comment.
@@ -133,27 +147,40 @@ pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item
 /// Digests that change with any correction: one per element that has a modification time, or else one for the whole object. They
 /// cover the TLP, but not ids or the version that a hub assigns.
 pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
-    let mut dated = Vec::new();
-    let mut all = Vec::new();
+    let mut dated_digests = Vec::new();
+    let mut all_digests = Vec::new();
+
     for unit in units.iter() {
         let mut hasher = Sha256::new().chain_update(unit.marking.tlp.label());
         let mut is_dated = false;
         for field in stated(schema, &unit) {
             let roles = schema.roles(&unit, field);
             let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
-            if !is_version && !roles.has(FieldRoles::REFERENCE) {
-                is_dated |= roles.has(FieldRoles::MODIFIED);
-                for part in [keys(field).next_back().unwrap_or_default(), "\0", &field.value, "\0"] {
-                    hasher.update(part);
-                }
+            if is_version || roles.has(FieldRoles::REFERENCE) {
+                continue;
+            }
+
+            is_dated |= roles.has(FieldRoles::MODIFIED);
+            let key = keys(field).next_back().unwrap_or_default();
+            for part in [key, "\0", &field.value, "\0"] {
+                hasher.update(part);
             }
         }
+
         let digest: [u8; 32] = hasher.finalize().into();
-        dated.extend(is_dated.then_some(digest));
-        all.push(digest);
+        if is_dated {
+            dated_digests.push(digest);
+        }
+        all_digests.push(digest);
     }
-    all.sort_unstable();
-    if dated.is_empty() { vec![Sha256::digest(all.as_flattened()).into()] } else { dated }
+
+    if !dated_digests.is_empty() {
+        return dated_digests;
+    }
+
+    // Sort, so that the digest of the whole object does not depend on the order of its units.
+    all_digests.sort_unstable();
+    vec![Sha256::digest(all_digests.as_flattened()).into()]
 }
 
 fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
@@ -169,13 +196,17 @@ fn stated<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = &'
 fn of_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
     let is_distinct = (roles.has(FieldRoles::NAME) && text.len() >= VALUE_BYTES_MIN)
         || (roles.has(FieldRoles::PROSE | FieldRoles::BODY | FieldRoles::ATTACHMENT) && text.len() >= PROSE_BYTES_MIN);
-    let whole = is_distinct.then(|| Fingerprint::Text(Sha256::digest(text).into()));
-    let has_mailbox = roles.has(FieldRoles::PROSE | FieldRoles::TITLE) && text.contains('@');
-    let mailboxes = in_text(if has_mailbox { text } else { "" }).filter(|it| matches!(it, Observable::Mailbox(_)));
-    whole
-        .into_iter()
-        .chain(mailboxes.map(|it| Fingerprint::Value { value: it.to_string(), is_personal: true }))
-        .collect()
+    let mut fingerprints = Vec::new();
+    if is_distinct {
+        fingerprints.push(Fingerprint::Text(Sha256::digest(text).into()));
+    }
+
+    if roles.has(FieldRoles::PROSE | FieldRoles::TITLE) && text.contains('@') {
+        for mailbox in in_text(text).filter(|value| matches!(value, Observable::Mailbox(_))) {
+            fingerprints.push(Fingerprint::Value { value: mailbox.to_string(), is_personal: true });
+        }
+    }
+    fingerprints
 }
 
 /// Parses a time to milliseconds, because a STIX object may be corrected within the same second.

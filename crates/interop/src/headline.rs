@@ -99,7 +99,8 @@ impl HeadlineQuery {
 
 fn single_word(phrase: &Phrase) -> Option<&str> {
     let mut words = phrase.words();
-    words.next().filter(|_| words.next().is_none() && !phrase.is_prefix())
+    let first = words.next()?;
+    if words.next().is_some() || phrase.is_prefix() { None } else { Some(first) }
 }
 
 /// Splits `LightNeuron` and `HTTPSnoop` before the capital that begins a part. Empty for a word of one part.

@@ -67,9 +67,11 @@ pub const SAYABLE: [MarkingPart; 2] = [MarkingPart::Pap, MarkingPart::Attributio
 
 /// Converts a marking to IEP terms. Terms that the marking does not determine get the stricter value.
 pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
+    // A limit on recipients that IEP cannot express makes the TLP stricter instead.
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut losses = losses(marking, &SAYABLE);
     losses.extend(colour_loss(tlp));
+
     let terms = IepTerms {
         tlp: match four_colours(tlp) {
             "RED" => "red",
@@ -88,6 +90,7 @@ pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
         unmodified_resale: "must-not",
         encrypt_in_transit: if tlp == Tlp::Clear { "may" } else { "must" },
     };
+
     WrittenLabels { labels: terms, losses }
 }
 

@@ -70,19 +70,24 @@ pub fn located_indicators<'v>(
     let media_type = view.share().media_type.as_str();
     let is_misp = media_type == MISP_MEDIA_TYPE;
     let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
+
     // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
     let mut enclosing = HashMap::<PathStep, (usize, IndicatorTimes)>::new();
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
         let indicator = of_unit(schema, view, &unit);
-        let place = place_of(&unit).filter(|_| is_misp || is_intelmq);
+        let place = if is_misp || is_intelmq { place_of(&unit) } else { None };
         let Some(place) = place else { return Some((number, None, indicator?)) };
+
         let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
         if is_enclosing {
             enclosing.insert(place.clone(), (number, IndicatorTimes::of(&unit)));
             return Some((number, None, indicator?));
         }
-        let (parent, times) = enclosing.get(place).copied().unzip();
-        Some((number, parent, times.unwrap_or_default().complete(indicator?)))
+
+        match enclosing.get(place) {
+            Some(&(parent, times)) => Some((number, Some(parent), times.complete(indicator?))),
+            None => Some((number, None, indicator?)),
+        }
     })
 }
 
@@ -169,33 +174,47 @@ fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
 /// Reads a unit as an indicator, if it is one.
 pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
-    let is_listed = schema.unit_role(unit) == UnitRole::Indicator;
-    if !(is_rule || is_listed) || schema.is_deleted(unit) {
+    let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
+    if !(is_rule || has_indicator_role) || schema.is_deleted(unit) {
         return None;
     }
+
     // Look up each field's roles only once, since an export handles millions of units.
     let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
     let fields: Vec<_> = fields.map(|field| (schema.roles(unit, field), field)).collect();
-    let first = |role| fields.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field));
-    let value = schema.value(unit).filter(|value| value.coarser_of().is_none()).and_then(text);
-    let value = value.or_else(|| first(FieldRoles::BODY).filter(|_| is_rule))?.into_owned();
+    let first_text = |role| fields.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field));
+
+    // A detection rule may have only a body, which then is its value.
+    let exact_value = schema.value(unit).filter(|field| field.coarser_of().is_none());
+    let value = match exact_value.and_then(text) {
+        Some(value) => value.into_owned(),
+        None if is_rule => first_text(FieldRoles::BODY)?.into_owned(),
+        None => return None,
+    };
+
+    // Indicators use MISP's type names. For any other type, infer one from the value.
     let is_misp_type = default_category(&unit.type_name).is_some();
-    let value_type = match is_misp_type {
-        true => MispSchema::type_named(&unit.type_name),
-        false => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
+    let value_type = if is_misp_type {
+        MispSchema::type_named(&unit.type_name)
+    } else {
+        schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other))
     };
     let observables = observables_of(&unit.type_name, value_type, &value);
     let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
-    let time = |role| first(role).and_then(|text| seconds(&text));
+
+    let first_time = |role| first_text(role).and_then(|text| seconds(&text));
     let share = view.share();
-    let IndicatorTimes { first_seen, last_seen, valid_until } = match share.media_type == INTELMQ_MEDIA_TYPE {
-        true => IndicatorTimes::of(unit),
-        false => IndicatorTimes {
-            first_seen: time(FieldRoles::FIRST_SEEN),
-            last_seen: time(FieldRoles::LAST_SEEN),
+    let IndicatorTimes { first_seen, last_seen, valid_until } = if share.media_type == INTELMQ_MEDIA_TYPE {
+        IndicatorTimes::of(unit)
+    } else {
+        IndicatorTimes {
+            first_seen: first_time(FieldRoles::FIRST_SEEN),
+            last_seen: first_time(FieldRoles::LAST_SEEN),
             valid_until: time_under(unit, &VALID_UNTIL),
-        },
+        }
     };
+
+    // Detection systems must never act on a victim or bystander.
     let is_protected = matches!(unit.marking.identifier_role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
     Some(Indicator {
         uuid: unit.uuid.unwrap_or_else(|| derived_uuid(&share.uuid, &format!("{type_name} {value}"))),
@@ -203,12 +222,12 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
         value,
         observables,
         marking: unit.marking.clone(),
-        to_detect: (!is_listed || schema.is_for_detection(unit)) && !is_protected,
-        modified: time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
+        to_detect: (!has_indicator_role || schema.is_for_detection(unit)) && !is_protected,
+        modified: first_time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
         first_seen,
         last_seen,
         valid_until,
-        comment: first(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
+        comment: first_text(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
     })
 }
 

@@ -18,13 +18,16 @@ pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
         Value::String(text) => text.trim(),
         _ => return None,
     };
+
     if let Ok(seconds) = text.parse::<f64>() {
         return whole(seconds);
     }
     if let Some(seconds) = from_iso(text) {
         return Some(seconds);
     }
-    let unit: u32 = match text.chars().last()?.to_ascii_lowercase() {
+
+    // What remains can only be a duration: a count, and one letter for its unit.
+    let unit_seconds: u32 = match text.chars().last()?.to_ascii_lowercase() {
         's' => 1,
         'm' => 60,
         'h' => 3_600,
@@ -33,7 +36,7 @@ pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
         _ => return None,
     };
     let count: f64 = text.get(..text.len() - 1)?.parse().ok()?;
-    Some(now.saturating_sub(whole(count * f64::from(unit))?))
+    Some(now.saturating_sub(whole(count * f64::from(unit_seconds))?))
 }
 
 /// Parses a user-entered time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.

@@ -34,6 +34,7 @@ struct SiblingFields<'u> {
 pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
     let mut found = Vec::new();
     let siblings = SiblingFields::default();
+
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
         // Skip the most common fields early, because looking up their roles would dominate the cost.
@@ -41,13 +42,20 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
         if has_no_text || matches!(key, "uuid" | "type" | "category" | "timestamp" | "distribution") {
             continue;
         }
+
         let roles = schema.roles(unit, field);
         if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
-            found.extend(text(field).map(|source| rule::passages(&unit.type_name, &source)).unwrap_or_default());
-        } else if let Some(place) = place_of(unit, &siblings, field, key, roles) {
-            found.extend(text(field).map(|text| Passage { place, text: with_id(unit, &siblings, place, text) }));
+            // A body that is not prose is the source of a detection rule, of which only the metadata is searched.
+            if let Some(source) = text(field) {
+                found.extend(rule::passages(&unit.type_name, &source));
+            }
+        } else if let Some(place) = place_of(unit, &siblings, field, key, roles)
+            && let Some(text) = text(field)
+        {
+            found.push(Passage { place, text: with_id(unit, &siblings, place, text) });
         }
     }
+
     if !found.is_empty() && !matches!(unit.kind, UnitKind::Container | UnitKind::Tag) && schema.is_deleted(unit) {
         found.clear();
     }
@@ -72,6 +80,8 @@ pub fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
     })
 }
 
+/// Decides which kind of passage a field is, by its roles or else by its last `key`. `None` if full-text search
+/// skips it.
 fn place_of(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
@@ -79,37 +89,47 @@ fn place_of(
     key: &str,
     roles: FieldRoles,
 ) -> Option<PassageKind> {
-    let has = |role| roles.has(role);
-    if has(FieldRoles::TITLE) {
+    let has_role = |role| roles.has(role);
+    if has_role(FieldRoles::TITLE) {
         return Some(PassageKind::Title);
     }
-    if has(FieldRoles::LABEL) {
+    if has_role(FieldRoles::LABEL) {
         return Some(PassageKind::Tag);
     }
-    if has(FieldRoles::VALUE) {
+    if has_role(FieldRoles::VALUE) {
         return place_of_value(unit, siblings, field, roles);
     }
+
     // A field with all removable roles, including `TIME`, is of unknown content, such as a feed's raw field.
-    let is_prose = has(FieldRoles::PROSE) && has(FieldRoles::FREE_TEXT) && !has(FieldRoles::TIME);
-    let is_creator = has(FieldRoles::ATTRIBUTION) && has(FieldRoles::PUBLIC);
+    let is_prose = has_role(FieldRoles::PROSE) && has_role(FieldRoles::FREE_TEXT) && !has_role(FieldRoles::TIME);
+    let is_creator = has_role(FieldRoles::ATTRIBUTION) && has_role(FieldRoles::PUBLIC);
     let is_of_stix_object = || unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]);
+
     match key {
         // A rule's values are covered by value search.
         "mentions" => None,
-        _ if is_prose || has(FieldRoles::COMMENT) => Some(PassageKind::Description),
+        _ if is_prose || has_role(FieldRoles::COMMENT) => Some(PassageKind::Description),
+
+        // Names in STIX and MISP. The type of their element says what they name.
         "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
         "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
             let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(by_key(unit, "type")?)?));
             Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
         }
+
+        // MISP attributes that were exported to STIX.
         "x_misp_value" => place_of_converted(unit, siblings),
         "x_misp_comment" => Some(PassageKind::Description),
+
+        // Fields of IntelMQ, CSAF and catalogues such as ATT&CK.
         "malware.name" => Some(PassageKind::Topic(TopicKind::Malware)),
         "classification.type" | "classification.identifier" | "extra.tags" => Some(PassageKind::Tag),
         "model_numbers" | "skus" => Some(PassageKind::Topic(TopicKind::Product)),
         "synonyms" | "x_mitre_aliases" | "external_id" => Some(PassageKind::Name),
-        _ => (has(FieldRoles::NAME) && !has(FieldRoles::PROSE) && !is_creator).then_some(PassageKind::Name),
+
+        _ if has_role(FieldRoles::NAME) && !has_role(FieldRoles::PROSE) && !is_creator => Some(PassageKind::Name),
+        _ => None,
     }
 }
 
@@ -124,6 +144,7 @@ fn place_of_value(
     let has_category = || *siblings.has_category.get_or_init(|| by_key(unit, "category").and_then(text).is_some());
     let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
+
     if let Some(kind) = kind_of_attribute(&unit.type_name) {
         return Some(PassageKind::Topic(kind));
     }

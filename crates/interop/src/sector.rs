@@ -109,8 +109,15 @@ impl Sectors {
 
 /// The text of a CSAF note with the title "Critical infrastructure sectors".
 fn listed_by_cisa(unit: &Unit) -> Option<Cow<'_, str>> {
-    let title = (unit.type_name == "note").then(|| text(by_key(unit, "title")?)).flatten()?;
-    title.trim().to_lowercase().starts_with("critical infrastructure sector").then(|| text(by_key(unit, "text")?))?
+    if unit.type_name != "note" {
+        return None;
+    }
+
+    let title = text(by_key(unit, "title")?)?;
+    if !title.trim().to_lowercase().starts_with("critical infrastructure sector") {
+        return None;
+    }
+    text(by_key(unit, "text")?)
 }
 
 #[cfg(test)]

@@ -128,14 +128,17 @@ pub struct MarkedSighting {
 }
 
 /// Creates a batch. `exercise` applies to all of it, since exercise data is never mixed with real data.
-pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
+pub fn batch(uuid: ObjectUuid, created_at: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
     // The container reveals only that a batch exists.
     let empty = HandlingRules { exercise, ..no_limits() };
     let marking = Marking::stated(empty).expect("a marking without lists or texts is within the limits");
+
     let key = |name: &str| PathStep::Key(name.into());
     let text = |path: Vec<PathStep>, text: String| Attribute { path, value: format!("\"{text}\"") };
-    let attributes = vec![text(vec![key("uuid")], uuid.hyphenated()), text(vec![key("timestamp")], made.0.to_string())];
+    let attributes =
+        vec![text(vec![key("uuid")], uuid.hyphenated()), text(vec![key("timestamp")], created_at.0.to_string())];
     let container = Unit { uuid: Some(uuid), attributes, ..new_unit(UnitKind::Container, "sightings", &marking) };
+
     let unit = |MarkedSighting { sighting, is_passed_on, marking }: &MarkedSighting| {
         let field =
             |(name, value): (&str, String)| text(vec![key(LIST), PathStep::Uuid(sighting.uuid.0), key(name)], value);
@@ -143,19 +146,21 @@ pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[M
         let attributes = fields(sighting).into_iter().chain(passed_on).map(field).collect();
         Unit { uuid: Some(sighting.uuid), attributes, ..new_unit(UnitKind::Other, "sighting", marking) }
     };
+
     let units: Units = std::iter::once(container).chain(sightings.iter().map(unit)).collect();
     let native = document(&units).unwrap_or_default();
-    new_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(made.0), marking, units, &native)
+    new_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(created_at.0), marking, units, &native)
 }
 
 /// Makes a batch without sightings, whose container has a title and these further text fields. Hubs that do not know them ignore them.
-pub fn notice(uuid: ObjectUuid, made: UnixSeconds, title: &str, fields: &[(&str, &str)]) -> CtiObject {
-    let empty = batch(uuid, made, false, &[]);
+pub fn notice(uuid: ObjectUuid, created_at: UnixSeconds, title: &str, fields: &[(&str, &str)]) -> CtiObject {
+    let empty = batch(uuid, created_at, false, &[]);
     let field = |&(key, text): &(&str, &str)| Attribute { path: vec![PathStep::Key(key.into())], value: quoted(text) };
     let extend = |mut container: Unit| {
         container.attributes.extend([("info", title)].iter().chain(fields).map(field));
         container
     };
+
     let units: Units = empty.units.into_iter().map(extend).collect();
     let native = document(&units).unwrap_or_default();
     CtiObject { units, native_digest: NATIVE.digest(&[&native]), ..empty }
@@ -187,11 +192,13 @@ pub fn read(view: &VerifiedView) -> Result<Vec<MarkedSighting>, RebuildError> {
 
 fn sighting(unit: &Unit) -> Option<MarkedSighting> {
     let text = |name: &str| {
-        let is_it = |attribute: &&Attribute| matches!(attribute.path.last(), Some(PathStep::Key(key)) if key == name);
-        let token = &unit.attributes.iter().find(is_it)?.value;
+        let has_name =
+            |attribute: &&Attribute| matches!(attribute.path.last(), Some(PathStep::Key(key)) if key == name);
+        let token = &unit.attributes.iter().find(has_name)?.value;
         token.strip_prefix('"')?.strip_suffix('"')
     };
     let uuid = |name: &str| ObjectUuid::parse_hyphenated(text(name)?).ok();
+
     let sighting = Sighting {
         uuid: uuid("uuid").filter(|uuid| Some(*uuid) == unit.uuid)?,
         event: uuid("event_uuid")?,

@@ -57,12 +57,15 @@ pub fn topic_passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u
 pub fn searched_topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
     let passages = topic_passages(schema, unit);
     let mut found = Vec::from_iter(passages.iter().flat_map(Topic::all_in));
+
     let kind = passages.iter().find_map(|passage| match passage.place {
         PassageKind::Topic(kind @ (TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign)) => Some(kind),
         _ => None,
     });
     let is_custom_cluster = || by_key(unit, "default").is_some_and(|field| field.value == "false");
-    if let Some(kind) = kind.filter(|_| !is_background(unit) || is_custom_cluster()) {
+    if let Some(kind) = kind
+        && (!is_background(unit) || is_custom_cluster())
+    {
         let aliases =
             unit.attributes.iter().filter(|field| matches!(keys(field).next_back(), Some("aliases" | "synonyms")));
         found.extend(aliases.filter_map(text).filter_map(|alias| Topic::new(kind, &alias)));
@@ -73,13 +76,19 @@ pub fn searched_topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
 impl Topic {
     /// Creates a topic from a name. `None` if the name has no word, or lacks the id that its kind needs.
     pub fn new(kind: TopicKind, name: &str) -> Option<Self> {
-        let name = Some(name.trim()).filter(|name| name.len() <= NAME_BYTES_MAX)?;
-        let (name, identity) = match kind {
+        let name = name.trim();
+        if name.len() > NAME_BYTES_MAX {
+            return None;
+        }
+
+        // The identity is the same for all spellings: a CVE or ATT&CK id, or else the name's words run together.
+        let (display_name, identity) = match kind {
             TopicKind::Vulnerability => {
                 let id = tokens(name).find_map(cve_id)?;
                 (id.clone(), id)
             }
             TopicKind::Technique => {
+                // Display the id first, wherever the name has it.
                 let written = tokens(name).find(|token| is_technique_id(token))?;
                 let id = written.to_ascii_uppercase();
                 let rest = name.replace(written, "");
@@ -93,7 +102,11 @@ impl Topic {
                 (name.to_owned(), identity)
             }
         };
-        (!identity.is_empty()).then(|| Self { kind, name, key: format!("{}:{identity}", kind.name()) })
+
+        if identity.is_empty() {
+            return None;
+        }
+        Some(Self { kind, name: display_name, key: format!("{}:{identity}", kind.name()) })
     }
 
     /// Parses `KIND:NAME`, such as `actor:Cozy Bear`, or a [key](Self::key).
@@ -116,6 +129,7 @@ impl Topic {
             PassageKind::Tag => of_tag(&passage.text),
             PassageKind::Title | PassageKind::Name | PassageKind::Description => None,
         };
+
         let mentioned = tokens(&passage.text).filter_map(|token| match token.as_bytes().first()? {
             b'C' | b'c' => Self::new(TopicKind::Vulnerability, &cve_id(token)?),
             // Device models have similar names, so accept only the range of numbers that ATT&CK uses.
@@ -165,7 +179,8 @@ fn of_tag(tag: &str) -> Option<Topic> {
         Some(("attack", id)) => Topic::new(TopicKind::Technique, id),
         Some(("cve", id)) => Topic::new(TopicKind::Vulnerability, &format!("CVE-{}", id.replace('.', "-"))),
         // Taxonomies have such namespaces too, with `predicate="value"` behind them.
-        _ => actor_of_tag(tag).or_else(|| Topic::parse(tag).filter(|_| !tag.contains('='))),
+        _ if tag.contains('=') => actor_of_tag(tag),
+        _ => actor_of_tag(tag).or_else(|| Topic::parse(tag)),
     }
 }
 

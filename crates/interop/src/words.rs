@@ -118,9 +118,11 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
         if !character.is_alphanumeric() {
             return self.end();
         }
+
         if is_ideograph(character) || (is_digit && !self.has_digit && self.letters >= 2) {
             self.end();
         }
+
         if self.word.is_empty() {
             self.source.start = source.start;
         }
@@ -130,6 +132,7 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
         self.source.end = source.end;
         self.has_digit |= is_digit;
         self.letters += usize::from(!is_digit);
+
         if is_ideograph(character) {
             self.end();
         }
@@ -140,12 +143,14 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
             (self.visit)(&self.word, self.source.clone());
         }
         self.word.clear();
-        (self.letters, self.has_digit) = (0, false);
+        self.letters = 0;
+        self.has_digit = false;
     }
 }
 
 /// Emits a character as unaccented lower-case letters.
 fn fold(character: char, mut emit: impl FnMut(char)) {
+    // Decomposing separates a letter from its accents, which are then dropped.
     decompose_compatible(character, |part| {
         for letter in part.to_lowercase().filter(|letter| !is_combining_mark(*letter)) {
             // These letters have no Unicode decomposition.
@@ -165,6 +170,7 @@ fn fold(character: char, mut emit: impl FnMut(char)) {
                     continue;
                 }
             };
+
             plain.chars().for_each(&mut emit);
         }
     });

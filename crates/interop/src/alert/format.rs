@@ -148,9 +148,11 @@ fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> FieldE
     if native.len() > DOCUMENT_BYTES_MAX {
         return Err(FieldErrors::of("document", format!("has more than {DOCUMENT_BYTES_MAX} bytes")));
     }
+
     let unreadable = |error: serde_json::Error| FieldErrors::of("document", error.to_string());
     let document: T = serde_json::from_slice(native).map_err(unreadable)?;
     let stated: Value = serde_json::from_slice(native).map_err(unreadable)?;
+
     let mut faults = faults(&document);
     if let Some(key) = unknown_key(&stated, &serde_json::to_value(&document).map_err(unreadable)?) {
         faults.add("document", format!("unknown field `{}`", key.escape_debug().take(40).collect::<String>()));
@@ -167,6 +169,7 @@ fn unknown_key<'v>(stated: &'v Value, known: &Value) -> Option<&'v str> {
     })
 }
 
+/// Splits a valid alert or message into the units of one object, all marked with `handling`.
 fn parse(
     native: &[u8],
     media_type: &'static str,
@@ -177,6 +180,7 @@ fn parse(
     let uuid = ObjectUuid::parse_hyphenated(id).map_err(|_| ParseError::NoUuid(name))?;
     let marking = Marking::stated(handling)?;
     let container = UnitSpec::new(UnitKind::Container, name, marking.clone()).with_uuid(uuid);
+
     // Make `asset` and `imagery` separate units, so that an internal host name in them does not hold back the position.
     let units = json::cut(&json::parse(native)?, container, |place, _| {
         Ok(match place {
@@ -186,6 +190,7 @@ fn parse(
             _ => None,
         })
     })?;
+
     let object = new_object(media_type, uuid, ObjectVersion(version), marking, units, native);
     Ok(vec![ParsedObject { object, warnings: Vec::new() }])
 }

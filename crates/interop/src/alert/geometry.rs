@@ -51,19 +51,21 @@ impl Geometry {
                 rings.iter().flatten().collect()
             }
         };
+
         if positions.len() > POSITIONS_MAX {
             return Some(format!("has {} positions; at most {POSITIONS_MAX} are allowed", positions.len()));
         }
-        let is_valid = |position: &&Vec<f64>| match position.as_slice() {
-            [longitude, latitude, altitude @ ..] => {
-                longitude.abs() <= 180.0
-                    && latitude.abs() <= 90.0
-                    && altitude.len() <= 1
-                    && altitude.iter().all(|metres| metres.is_finite())
-            }
-            _ => false,
-        };
-        (!positions.iter().all(is_valid))
-            .then(|| "a position is [longitude, latitude], from -180 to 180 and from -90 to 90".to_owned())
+        if !positions.iter().all(|position| is_valid_position(position)) {
+            return Some("a position is [longitude, latitude], from -180 to 180 and from -90 to 90".to_owned());
+        }
+
+        None
     }
+}
+
+fn is_valid_position(position: &[f64]) -> bool {
+    let [longitude, latitude, altitude @ ..] = position else { return false };
+
+    let is_valid_altitude = altitude.len() <= 1 && altitude.iter().all(|metres| metres.is_finite());
+    longitude.abs() <= 180.0 && latitude.abs() <= 90.0 && is_valid_altitude
 }

@@ -103,14 +103,17 @@ impl Alert {
         let mut faults = self.faults_as_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
         faults.require("aware_at", self.aware_at.is_some(), "is required");
+
         let expected = format!("one of {}", SECTORS.join(", "));
         faults.list("sectors", &self.sectors, |sector| SECTORS.contains(&sector), &expected);
+
         let is_early_warning = self.kind == AlertKind::EarlyWarning;
         faults.require(
             "kind",
             is_early_warning == self.warns_of.is_some(),
             "early warnings must have `warns_of`; other alerts must not",
         );
+
         match &self.sensor {
             Some(sensor) => {
                 faults.require("sensor.kind", !sensor.kind.trim().is_empty(), "must not be empty");
@@ -126,18 +129,21 @@ impl Alert {
         let mut faults = FieldErrors::default();
         faults.uuid("id", Some(&self.id));
         faults.require("version", self.version > 0, "starts at 1");
+
         faults.line("title", &self.title, TITLE_CHARS_MAX);
         faults.text("description", &self.description, TEXT_CHARS_MAX);
         faults.text("note", &self.note, TEXT_CHARS_MAX);
-        let is_name =
-            |name: &str| name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-        faults.list("sectors", &self.sectors, is_name, &format!("one of {}", SECTORS.join(", ")));
-        let is_country = |code: &str| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
-        faults.list("countries", &self.countries, is_country, "two letters, such as EE");
+
+        faults.list("sectors", &self.sectors, is_sector_name, &format!("one of {}", SECTORS.join(", ")));
+        faults.list("countries", &self.countries, is_country_code, "two letters, such as EE");
+
         faults.list("related", &self.related, is_uuid, "the UUID of an object");
         faults.uuid("warns_of", self.warns_of.as_deref());
+
+        // An absent time passes, because `None` sorts before every `Some`.
         faults.require("aware_at", self.aware_at <= Some(TIME_MAX), "must be in POSIX seconds");
         faults.require("acknowledge_by", self.acknowledge_by <= Some(TIME_MAX), "must be in POSIX seconds");
+
         if let Some(SensorReport { kind, asset, geometry, imagery }) = &self.sensor {
             faults.line("sensor.kind", kind, TITLE_CHARS_MAX);
             faults.line("sensor.asset", asset, TITLE_CHARS_MAX);
@@ -180,4 +186,12 @@ impl Message {
 
 fn is_uuid(text: &str) -> bool {
     ObjectUuid::parse_hyphenated(text).is_ok()
+}
+
+fn is_sector_name(name: &str) -> bool {
+    name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+}
+
+fn is_country_code(code: &str) -> bool {
+    code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase())
 }

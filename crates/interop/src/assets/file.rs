@@ -17,12 +17,14 @@ pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
     let table = read_rows(file, ASSET_FILE_BYTES_MAX, |heading| AssetKind::of_heading(heading).is_some())?;
     let columns: Option<Vec<Option<AssetKind>>> =
         table.header.map(|header| header.cells.iter().map(|heading| AssetKind::of_heading(heading)).collect());
+
     let mut assets = Vec::new();
     for Row { line, cells } in &table.rows {
         let entries: Vec<(Option<AssetKind>, String)> = match &columns {
             Some(kinds) => kinds.iter().copied().zip(cells.iter().cloned()).collect(),
             None => cells.iter().flat_map(|cell| list_items(without_remark(cell))).map(with_kind).collect(),
         };
+
         for (column, (kind, text)) in (1..).zip(entries) {
             let Some(kind) = kind else { continue };
             let position = Some(Position { line: *line, column });

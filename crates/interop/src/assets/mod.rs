@@ -117,16 +117,18 @@ impl Asset {
         let mut assets = Vec::new();
         let cell = if kind == AssetKind::Product { product::join_legal_forms(cell) } else { cell.to_owned() };
         let items = list_items(&cell).flat_map(|item| item.split(move |c| c == ',' && kind != AssetKind::Product));
+
         for item in items.map(str::trim).filter(|item| !item.is_empty()) {
             // Spaces separate entries, unless they are part of a range or of a product's name.
-            let is_one = match kind {
+            let is_single_entry = match kind {
                 AssetKind::Network => {
                     AddressRange::read(item).is_ok() || !item.split_whitespace().all(network::is_like)
                 }
                 AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
                 AssetKind::Product => ProductNotation::of(item) == ProductNotation::Name,
             };
-            let entries: Vec<&str> = if is_one { vec![item] } else { item.split_whitespace().collect() };
+
+            let entries: Vec<&str> = if is_single_entry { vec![item] } else { item.split_whitespace().collect() };
             for entry in entries {
                 assets.push(Self::read(kind, entry)?);
             }
@@ -170,6 +172,8 @@ impl FromIterator<Asset> for Assets {
         entries.sort_unstable();
         entries.dedup();
         entries.shrink_to_fit();
+
+        // Merge networks that overlap or adjoin, so that one binary search tells whether a range is covered.
         let numbers = |asset: &Asset| if let Asset::Network(range) = asset { Some(range.numbers()) } else { None };
         let mut covered: Vec<(u128, u128)> = entries.iter().filter_map(numbers).collect();
         covered.sort_unstable();
@@ -180,6 +184,7 @@ impl FromIterator<Asset> for Assets {
             }
             touches
         });
+
         Self { entries, covered }
     }
 }
@@ -243,11 +248,11 @@ impl Assets {
     }
 
     fn has_domain(&self, name: &str) -> bool {
-        let order = |asset: &Asset| match asset {
+        let compare = |asset: &Asset| match asset {
             Asset::Network(_) | Asset::AutonomousSystem(_) => Ordering::Less,
             Asset::Domain(domain) => domain.as_str().cmp(name),
             Asset::Product(_) => Ordering::Greater,
         };
-        self.entries.binary_search_by(order).is_ok()
+        self.entries.binary_search_by(compare).is_ok()
     }
 }

@@ -62,11 +62,13 @@ impl AddressRange {
         if let Some((from, to)) = text.split_once(" to ").or_else(|| text.split_once(DASHES)) {
             return Self::between(address(from)?, to);
         }
+
         let known = text.trim_end_matches(".*");
         let octets = known.split('.').count();
         if known != text && octets < 4 {
             return Self::network(address(&format!("{known}{}", ".0".repeat(4 - octets)))?, 8 * octets as u8);
         }
+
         let Some((start, length)) = text.split_once(['/', ' ']) else {
             return address(text).map(|only| Self { first: only, last: only });
         };

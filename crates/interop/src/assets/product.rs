@@ -53,17 +53,28 @@ impl Product {
             Some(formatted) => unquoted_fields(formatted),
             None => text.strip_prefix("cpe:/")?.split(':').map(percent_decoded).collect(),
         };
+
+        // The fields are part, vendor, product and version. `*` means any, and `-` not applicable.
         let stated = |at: usize| fields.get(at).filter(|field| !matches!(field.as_str(), "" | "*" | "-")).cloned();
         let has_part = stated(0).is_none_or(|part| matches!(part.as_str(), "a" | "h" | "o"));
-        let name = stated(2).filter(|_| has_part && !text.contains(char::is_whitespace))?;
+        if !has_part || text.contains(char::is_whitespace) {
+            return None;
+        }
+
+        let name = stated(2)?;
         Some(Self { notation: ProductNotation::Cpe, package_type: None, vendor: stated(1), name, version: stated(3) })
     }
 
     fn of_purl(text: &str) -> Option<Self> {
+        if text.contains(char::is_whitespace) {
+            return None;
+        }
+
         let path = text.strip_prefix("pkg:")?.split(['?', '#']).next()?.trim_matches('/');
-        let (package_type, rest) = path.split_once('/').filter(|_| !text.contains(char::is_whitespace))?;
+        let (package_type, rest) = path.split_once('/')?;
         let (namespace, last) = rest.rsplit_once('/').unwrap_or(("", rest));
         let (name, version) = last.split_once('@').unwrap_or((last, ""));
+
         let stated = |part: &str| (!part.is_empty()).then(|| percent_decoded(part));
         Some(Self {
             notation: ProductNotation::Purl,
@@ -79,6 +90,7 @@ impl Product {
         // A version needs a dot, because the numbers in `Windows 10` and `Office 365` are part of the name.
         let last_word = || text.rsplit_once(' ').filter(|(_, last)| is_number(last) && last.contains('.'));
         let parts = text.rsplit_once('@').filter(|(_, last)| is_number(last.trim())).or_else(last_word);
+
         let name = parts.map_or(text, |(name, _)| name).split_whitespace().collect::<Vec<_>>().join(" ");
         let version = parts.map(|(_, version)| version.trim().trim_start_matches('v').to_owned());
         let is_name = name.contains(char::is_alphabetic);

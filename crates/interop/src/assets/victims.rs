@@ -54,6 +54,13 @@ struct VictimUnit {
     if_mixed: UnitVisibility,
 }
 
+/// Whose victims an element lists, as seen by one organisation.
+#[derive(Clone, Copy, Default)]
+struct ElementVictims {
+    has_own: bool,
+    has_foreign: bool,
+}
+
 impl VictimUnits {
     /// Collects the victim units. Only fields accepted by `is_shown` are read, so that hidden data cannot affect the result.
     pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
@@ -63,41 +70,53 @@ impl VictimUnits {
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
         // Events in a victim notification are not marked with the victim role, which would block delivery to the victims' country.
         let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
-        let mut numbers = HashMap::<ElementUuid, usize>::new();
-        let mut found = Vec::new();
+
+        let mut element_numbers = HashMap::<ElementUuid, usize>::new();
+        let mut candidates = Vec::new();
         for (number, unit) in view.units().iter().enumerate() {
             let unit: &Unit = &unit;
-            if !(is_all_protected || is_protected(unit) || (is_notification && intelmq::is_of_event(unit))) {
+            let is_victim = is_all_protected || is_protected(unit) || (is_notification && intelmq::is_of_event(unit));
+            if !is_victim {
                 continue;
             }
-            let mut shown = Cow::Borrowed(unit);
+
+            // Copy the unit only if it has fields to hide.
+            let mut visible = Cow::Borrowed(unit);
             if !unit.attributes.iter().all(|field| is_shown(number, unit, field)) {
-                shown.to_mut().attributes.retain(|field| is_shown(number, unit, field));
+                visible.to_mut().attributes.retain(|field| is_shown(number, unit, field));
             }
-            let Some(first) = shown.attributes.first() else { continue };
-            let uuids =
-                first.path.iter().filter_map(|step| if let PathStep::Uuid(id) = step { Some(*id) } else { None });
-            let mut around: Vec<ElementUuid> =
-                is_all_protected.then_some(None).into_iter().chain(uuids.map(Some)).collect();
+            let Some(first_field) = visible.attributes.first() else { continue };
+
+            // List the enclosing elements, outermost first. `None` stands for the whole object.
+            let mut enclosing = if is_all_protected { vec![None] } else { Vec::new() };
+            enclosing.extend(uuids_in_path(first_field).map(Some));
             // A proposal or quotation may concern another victim than its enclosing element does.
             if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
-                around.clear();
+                enclosing.clear();
             }
-            let identifiers = identifiers(schema, &shown, is_batch);
+
+            // A unit with identifiers counts towards every enclosing element, and inherits from none.
+            let identifiers = collect_public_identifiers(schema, &visible, is_batch);
             let mut elements = Vec::new();
             if !identifiers.is_empty() {
-                for element in std::mem::take(&mut around) {
-                    let next = numbers.len();
-                    elements.push(*numbers.entry(element).or_insert(next));
+                for element in std::mem::take(&mut enclosing) {
+                    let next_number = element_numbers.len();
+                    elements.push(*element_numbers.entry(element).or_insert(next_number));
                 }
             }
-            found.push((VictimUnit { number, identifiers, elements, if_mixed: if_mixed(schema, &shown) }, around));
+
+            let if_mixed = visibility_in_mixed_element(schema, &visible);
+            candidates.push((VictimUnit { number, identifiers, elements, if_mixed }, enclosing));
         }
-        let follow = |(mut entry, around): (VictimUnit, Vec<ElementUuid>)| {
-            entry.elements.extend(around.iter().rev().find_map(|element| numbers.get(element).copied()));
-            entry
-        };
-        Self { entries: found.into_iter().map(follow).collect(), elements: numbers.len() }
+
+        // Only now is it known which elements have identifiers. Each other unit inherits from the innermost of them.
+        let mut entries = Vec::with_capacity(candidates.len());
+        for (mut entry, enclosing) in candidates {
+            let innermost = enclosing.iter().rev().find_map(|element| element_numbers.get(element).copied());
+            entry.elements.extend(innermost);
+            entries.push(entry);
+        }
+        Self { entries, elements: element_numbers.len() }
     }
 
     /// Each unit's index in the view, ascending, with the identifiers that are matched against assets.
@@ -113,27 +132,36 @@ impl VictimUnits {
 
     /// How much an organisation sees of each of the [units](Self::units).
     pub fn select(&self, assets: &Assets) -> Vec<UnitVisibility> {
-        let is_inside = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
-        let inside: Vec<bool> = self.entries.iter().map(is_inside).collect();
-        // For each element: whether it has a victim within the organisation's assets, and whether it has one outside them.
-        let mut sides = vec![(false, false); self.elements];
-        for (entry, is_inside) in self.entries.iter().zip(&inside).filter(|(entry, _)| !entry.identifiers.is_empty()) {
-            for element in &entry.elements {
-                if let Some((has_inside, has_outside)) = sides.get_mut(*element) {
-                    *has_inside |= *is_inside;
-                    *has_outside |= !*is_inside;
+        let is_covered = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
+        let own_units: Vec<bool> = self.entries.iter().map(is_covered).collect();
+
+        // Find out whose victims each element lists. Only units with identifiers can tell.
+        let mut element_victims = vec![ElementVictims::default(); self.elements];
+        for (entry, &is_own) in self.entries.iter().zip(&own_units) {
+            if entry.identifiers.is_empty() {
+                continue;
+            }
+            for &element in &entry.elements {
+                if let Some(victims) = element_victims.get_mut(element) {
+                    victims.has_own |= is_own;
+                    victims.has_foreign |= !is_own;
                 }
             }
         }
-        let exposure = |(entry, is_inside): (&VictimUnit, bool)| {
-            let followed = entry.elements.first().filter(|_| entry.identifiers.is_empty());
-            match (is_inside, followed.and_then(|element| sides.get(*element).copied())) {
-                (true, _) | (false, Some((true, false))) => UnitVisibility::Whole,
-                (false, Some((true, true))) => entry.if_mixed,
-                (false, _) => UnitVisibility::Hidden,
-            }
-        };
-        self.entries.iter().zip(inside).map(exposure).collect()
+
+        let mut visibilities = Vec::with_capacity(self.entries.len());
+        for (entry, is_own) in self.entries.iter().zip(own_units) {
+            let visibility = if is_own {
+                UnitVisibility::Whole
+            } else if entry.identifiers.is_empty() {
+                // A unit without identifiers, such as a victim's name, follows its element.
+                entry.inherit_visibility(&element_victims)
+            } else {
+                UnitVisibility::Hidden
+            };
+            visibilities.push(visibility);
+        }
+        visibilities
     }
 
     /// Returns a predicate that says which fields to keep, given the result of [`Self::select`].
@@ -142,28 +170,58 @@ impl VictimUnits {
         schema: &'a dyn Schema,
         exposures: &'a [UnitVisibility],
     ) -> impl Fn(usize, &Unit, &Attribute) -> bool {
-        let hidden = self.entries.iter().zip(exposures).filter(|(_, exposure)| **exposure == UnitVisibility::Hidden);
-        let is_host = |value: &&Observable| matches!(value, Observable::Address(_) | Observable::Domain(_));
-        let foreign: HashSet<&Observable> = hidden.flat_map(|(entry, _)| &entry.identifiers).filter(is_host).collect();
+        let mut hidden_hosts = HashSet::new();
+        for (entry, visibility) in self.entries.iter().zip(exposures) {
+            if *visibility == UnitVisibility::Hidden {
+                let is_host = |value: &&Observable| matches!(value, Observable::Address(_) | Observable::Domain(_));
+                hidden_hosts.extend(entry.identifiers.iter().filter(is_host));
+            }
+        }
+
         move |number: usize, unit: &Unit, field: &Attribute| {
-            let Ok(at) = self.entries.binary_search_by_key(&number, |entry| entry.number) else { return true };
-            let has = |roles: FieldRoles| schema.roles(unit, field).has(roles);
-            match self.entries.get(at).zip(exposures.get(at)) {
-                Some((entry, UnitVisibility::Whole)) => {
-                    let is_foreign =
-                        |value: Observable| foreign.contains(&value) && !entry.identifiers.contains(&value);
-                    let is_text = has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE);
-                    !(is_text && text(field).is_some_and(|text| in_text(&text).any(is_foreign)))
+            // A unit that is not about a victim is kept whole.
+            let Ok(index) = self.entries.binary_search_by_key(&number, |entry| entry.number) else { return true };
+            let Some(entry) = self.entries.get(index) else { return false };
+
+            match exposures.get(index) {
+                Some(UnitVisibility::Whole) => {
+                    // A text about the organisation's own victim may also name the victim of another.
+                    let is_text =
+                        schema.roles(unit, field).has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE);
+                    !(is_text && entry.mentions_other_victim(field, &hidden_hosts))
                 }
-                Some((_, UnitVisibility::Structure)) => has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY),
-                Some((_, UnitVisibility::Hidden)) | None => false,
+                Some(UnitVisibility::Structure) => {
+                    schema.roles(unit, field).has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY)
+                }
+                Some(UnitVisibility::Hidden) | None => false,
             }
         }
     }
 }
 
+impl VictimUnit {
+    /// Whether a field's text names a hidden host that is not one of this unit's own identifiers.
+    fn mentions_other_victim(&self, field: &Attribute, hidden_hosts: &HashSet<&Observable>) -> bool {
+        let Some(text) = text(field) else { return false };
+        in_text(&text).any(|value| hidden_hosts.contains(&value) && !self.identifiers.contains(&value))
+    }
+
+    /// The visibility of a unit without identifiers, which depends on the victims of its element.
+    fn inherit_visibility(&self, element_victims: &[ElementVictims]) -> UnitVisibility {
+        match self.elements.first().and_then(|element| element_victims.get(*element)) {
+            Some(ElementVictims { has_own: true, has_foreign: false }) => UnitVisibility::Whole,
+            Some(ElementVictims { has_own: true, has_foreign: true }) => self.if_mixed,
+            _ => UnitVisibility::Hidden,
+        }
+    }
+}
+
+fn uuids_in_path(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
+    field.path.iter().filter_map(|step| if let PathStep::Uuid(id) = step { Some(*id) } else { None })
+}
+
 /// The unit's public identifiers. Private addresses and internal names are skipped, because they identify no owner.
-fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
+fn collect_public_identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
     let mut values = of_unit_in(schema, unit);
     if is_batch {
         values.extend(intelmq::endpoint(unit));
@@ -177,7 +235,7 @@ fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observab
 }
 
 /// How much of a unit is shown if its element has victims of several organisations: only structure and handling labels.
-fn if_mixed(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
+fn visibility_in_mixed_element(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
     let is_handling =
         |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);
     match unit.kind {

@@ -31,7 +31,11 @@ impl Manifest {
     ///
     /// `None` for another format, and for an invalid document or version.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        check_media_type(view, ATTACHMENT_MEDIA_TYPE).ok().filter(|_| view.share().version == VERSION)?;
+        check_media_type(view, ATTACHMENT_MEDIA_TYPE).ok()?;
+        if view.share().version != VERSION {
+            return None;
+        }
+
         let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
         let stated: Self = serde_json::from_slice(&document).ok()?;
         let tlp = view.units().markings().map(|marking| marking.tlp).max()?;
@@ -54,29 +58,37 @@ impl Format for AttachmentFormat {
         Err(IntakeError::new("manifests of attachments are not published from files", hint))
     }
 
+    /// Splits a manifest into the units of one object, and warns that the attached content is not inspected.
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let reason = "a field is missing, unknown or invalid";
         let manifest = read(native).ok_or(ParseError::NotThisFormat { format: "attachment", reason })?;
         let marking = Marking::stated(HandlingRules::new(manifest.tlp))?;
+
         let is_telemetry = manifest.description.kind.is_telemetry();
         let mut container = UnitSpec::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(manifest.id);
-        container.derived.extend(is_telemetry.then(|| DerivedUnit {
-            kind: UnitKind::Tag,
-            type_name: "tag".to_owned(),
-            uuid: None,
-            marking: marking.clone(),
-            fields: vec![("tag", Value::from(TELEMETRY_TAG).to_string())],
-        }));
+        if is_telemetry {
+            // Recipients can recognise telemetry only by this tag.
+            container.derived.push(DerivedUnit {
+                kind: UnitKind::Tag,
+                type_name: "tag".to_owned(),
+                uuid: None,
+                marking: marking.clone(),
+                fields: vec![("tag", Value::from(TELEMETRY_TAG).to_string())],
+            });
+        }
+
+        // The file name, the hash and the related object become units of their own, so that search finds them.
         let about = manifest.description.about.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok());
         let units = json::cut(&json::parse(native)?, container, |place, _| {
-            let part = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
+            let new_unit = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
             Ok(match place {
-                [Step::Key("name")] => Some(part(UnitKind::Attribute, FILE_NAME)),
-                [Step::Key("sha256")] => Some(part(UnitKind::Attribute, "sha256")),
-                [Step::Key("about")] => about.map(|uuid| part(UnitKind::Other, ABOUT).with_uuid(uuid)),
+                [Step::Key("name")] => Some(new_unit(UnitKind::Attribute, FILE_NAME)),
+                [Step::Key("sha256")] => Some(new_unit(UnitKind::Attribute, "sha256")),
+                [Step::Key("about")] => about.map(|uuid| new_unit(UnitKind::Other, ABOUT).with_uuid(uuid)),
                 _ => None,
             })
         })?;
+
         let kind = if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence };
         let object = new_object(ATTACHMENT_MEDIA_TYPE, manifest.id, VERSION, marking, units, native);
         Ok(vec![ParsedObject { object: CtiObject { kind, ..object }, warnings: vec![Warning::ContentNotInspected] }])
@@ -118,7 +130,11 @@ impl Format for AttachmentFormat {
 
 /// Reads exactly what [`Manifest::document`] writes.
 fn read(native: &[u8]) -> Option<Manifest> {
-    let stated: Value = serde_json::from_slice(Some(native).filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?).ok()?;
+    if native.len() > DOCUMENT_BYTES_MAX {
+        return None;
+    }
+
+    let stated: Value = serde_json::from_slice(native).ok()?;
     let manifest = Manifest::deserialize(&stated).ok()?;
     let key = ContentKey::from_document(&stated)?;
     (manifest.faults().0.is_empty() && manifest.document(&key) == stated).then_some(manifest)

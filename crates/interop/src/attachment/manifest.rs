@@ -75,21 +75,24 @@ impl AttachmentDescription {
         faults
     }
 
+    /// Validates a received description. Its title and name may be empty, because policy can remove them.
     fn faults_as_received(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
         faults.line("title", &self.title, TITLE_CHARS_MAX);
+
         faults.line("name", &self.name, NAME_BYTES_MAX);
         if self.name.len() > NAME_BYTES_MAX {
             faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
         }
         let is_path = self.name.contains(['/', '\\']) || matches!(self.name.as_str(), "." | "..");
         faults.require("name", !is_path, "must be a file name without a directory");
-        let is_token = |token: &str| {
-            !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
-        };
-        let is_type = self.media_type.split_once('/').is_some_and(|(main, sub)| is_token(main) && is_token(sub));
-        let is_type = is_type && self.media_type.len() <= NAME_BYTES_MAX;
-        faults.require("media_type", is_type, "must be a media type without parameters, such as image/tiff");
+
+        faults.require(
+            "media_type",
+            is_media_type(&self.media_type),
+            "must be a media type without parameters, such as image/tiff",
+        );
+
         faults.uuid("about", self.about.as_deref());
         faults.require("recorded_at", self.recorded_at <= Some(TIME_MAX), "must be in POSIX seconds");
         faults.line("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
@@ -98,6 +101,16 @@ impl AttachmentDescription {
         }
         faults
     }
+}
+
+/// Whether a text has the form `type/subtype`, without parameters.
+fn is_media_type(text: &str) -> bool {
+    let Some((main_type, subtype)) = text.split_once('/') else { return false };
+    is_token(main_type) && is_token(subtype) && text.len() <= NAME_BYTES_MAX
+}
+
+fn is_token(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
 }
 
 /// An attachment, without its key.

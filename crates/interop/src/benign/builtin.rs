@@ -39,10 +39,13 @@ pub(super) static NATIONAL: LazyLock<GuardIndex> = LazyLock::new(|| index(&[NATI
 pub(super) const SOURCES: [&[u8]; 5] =
     [CURATED.as_bytes(), FROM_WARNING_LISTS, SHARED.as_bytes(), NATIONAL_SITES.as_bytes(), WIKIDATA_BANKS.as_bytes()];
 
+/// Indexes the built-in data files. A heading such as `[resolvers]` sets the category and scope of the entries
+/// below it.
 fn index(files: &[&str]) -> GuardIndex {
     let mut index = GuardIndex::default();
     let mut scope = GuardScope::Host;
     let mut is_shared = false;
+
     for line in files.iter().flat_map(|file| file.lines()).filter(|line| !line.starts_with('#')) {
         if let Some((category, section_scope)) = section(line) {
             scope = section_scope;
@@ -50,6 +53,7 @@ fn index(files: &[&str]) -> GuardIndex {
             index.begin(category);
             continue;
         }
+
         // `?` tells maintainers that no public data confirms an entry.
         for entry in line.split_whitespace().map(|entry| entry.trim_end_matches('?')) {
             if let Some(network) = network(entry) {
@@ -61,6 +65,7 @@ fn index(files: &[&str]) -> GuardIndex {
             }
         }
     }
+
     index.finish()
 }
 

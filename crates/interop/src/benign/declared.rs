@@ -63,10 +63,12 @@ impl SiteChecker {
         }
     }
 
+    /// Checks that a domain belongs to one organisation, and is not for another member state to declare.
     fn domain(&mut self, name: &str) -> Result<(), SiteError> {
         if suffix_len(name) >= name.len() {
             return Err(SiteError::Shared(BenignCategory::PublicSuffix));
         }
+
         // Look up a dummy subdomain, because the index reports shared hosting only for subdomains of the hosting domain.
         let subdomain = format!("_.{name}");
         let mut matches = NameMatches::default();
@@ -77,6 +79,7 @@ impl SiteChecker {
         if matches.urls.is_some() {
             return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
         }
+
         let top_level = name.rsplit('.').next().unwrap_or(name).to_ascii_uppercase();
         // The EU writes EL for Greece.
         if top_level == self.country.as_str().replace("EL", "GR") {
@@ -85,6 +88,7 @@ impl SiteChecker {
         if MEMBER_STATES.contains(&top_level.as_str()) {
             return Err(SiteError::OtherState);
         }
+
         count(&mut self.other_domains, OTHER_DOMAINS_MAX, "domains outside its country's top-level domain")
     }
 

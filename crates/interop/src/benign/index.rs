@@ -132,18 +132,26 @@ impl GuardIndex {
 
     /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
     pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
+        // Walk down from the top-level domain. The index holds all parents of its names, so the first miss is
+        // final.
         for suffix in suffixes(name) {
             let Some(entry) = self.names.get(suffix) else { return };
             let Some(category) = self.categories.get(entry.category as usize) else { return };
             if entry.scope == GuardScope::TreeAndUrls {
                 matches.urls.get_or_insert((suffix, category));
             }
+
+            // The name itself. An entry in its own right replaces one that exists only as the parent of another.
             if suffix.len() == name.len() {
-                if matches.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope) {
+                let is_better =
+                    matches.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope);
+                if is_better {
                     matches.exact = Some((entry.scope, category));
                 }
                 return;
             }
+
+            // A parent of the name. Its scope says whether it protects this subdomain.
             if entry.is_shared {
                 matches.shared_len = matches.shared_len.max(suffix.len());
             }
@@ -151,7 +159,9 @@ impl GuardIndex {
             if entry.scope >= GuardScope::Tree || is_www {
                 matches.parent.get_or_insert((suffix, category));
             }
-            if entry.scope == GuardScope::Site && matches.site.is_none_or(|(known, _)| known.len() < suffix.len()) {
+
+            let is_nearest = matches.site.is_none_or(|(site, _)| site.len() < suffix.len());
+            if entry.scope == GuardScope::Site && is_nearest {
                 matches.site = Some((suffix, category));
             }
         }

@@ -73,16 +73,18 @@ impl IndexedLists {
             add(&mut index, list);
             digest.update(list.digest());
         }
+
         let unindexed = ListedValueKind::ALL.map(|kind| {
-            let is_asked = |list: &&Arc<WarningList>| match list.kind {
+            let needs_direct_search = |list: &&Arc<WarningList>| match list.kind {
                 ListKind::Substring | ListKind::Regex => kind.is_in(list),
                 ListKind::String => {
                     !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_in(list)
                 }
                 ListKind::Hostname | ListKind::Cidr => false,
             };
-            lists.shared().iter().filter(is_asked).cloned().collect::<Vec<_>>()
+            lists.shared().iter().filter(needs_direct_search).cloned().collect::<Vec<_>>()
         });
+
         Self { lists, index: index.finish(), unindexed, digest: digest.finalize().into() }
     }
 
@@ -107,7 +109,10 @@ fn reason(list: &WarningList) -> BenignReason {
     BenignReason::same(BenignCategory::WarningList(list.name.as_str().into()))
 }
 
+/// Adds the networks and domain names of a warning list to the index.
 fn add(index: &mut GuardIndex, list: &WarningList) {
+    // Rankings and lists of hosting services get a narrow scope, or they would protect phishing pages hosted there.
+    // Only its title tells such a list apart.
     let title = list.name.to_lowercase();
     let is_shared = SHARED_HOSTING_WORDS.iter().any(|words| title.contains(words));
     let scope = match list.kind {
@@ -117,9 +122,13 @@ fn add(index: &mut GuardIndex, list: &WarningList) {
         ListKind::Hostname => GuardScope::Tree,
         _ => GuardScope::Host,
     };
+
+    for network in list.networks() {
+        index.add_network(network);
+    }
+
     let has_networks = ListedValueKind::Network.is_in(list);
     let has_names = ListedValueKind::Name.is_in(list);
-    list.networks().for_each(|network| index.add_network(network));
     for entry in list.texts() {
         if let Some(network) = network(entry) {
             if has_networks {
@@ -129,8 +138,14 @@ fn add(index: &mut GuardIndex, list: &WarningList) {
             index.add_name(entry, scope, is_shared);
         } else if has_names && entry.contains('.') {
             // Lists of whole values write `.example.com` for a domain with its subdomains.
-            let (name, scope) = entry.strip_prefix('.').map_or((entry, scope), |name| (name, GuardScope::Site));
-            if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')) {
+            let (name, scope) = match entry.strip_prefix('.') {
+                Some(name) => (name, GuardScope::Site),
+                None => (entry, scope),
+            };
+
+            let is_dns_form =
+                name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
+            if is_dns_form {
                 index.add_name(name.trim_end_matches('.'), scope, is_shared);
             } else if let Some(name) = DomainName::read(name) {
                 index.add_name(name.as_str(), scope, is_shared);

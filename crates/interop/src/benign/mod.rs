@@ -75,40 +75,43 @@ impl Default for Guard {
 }
 
 impl Guard {
-    /// The built-in data with warning lists and a hub's own values.
+    /// Builds a guard from the built-in data, the warning lists and a hub's own values.
     pub fn new(lists: Arc<IndexedLists>, values: &LocalValues) -> Self {
         let LocalValues { own, constituents, benign, allowed, declared: declarations } = values;
+
+        // A constituent's domain may be a hosting provider's, so its scope leaves out the subdomains of tenants.
         let mut local = GuardIndex::default();
-        for (values, category, scope) in [
+        for (entries, category, scope) in [
             (benign, BenignCategory::Operator, GuardScope::Tree),
             (own, BenignCategory::Own, GuardScope::Tree),
             (constituents, BenignCategory::Own, GuardScope::Site),
         ] {
             local.begin(category);
-            values.iter().for_each(|value| local.add(value, scope));
+            for entry in entries {
+                local.add(entry, scope);
+            }
         }
-        let mut digest = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
-        for values in [own, constituents, benign, allowed] {
-            values.iter().for_each(|value| digest.update(format!("{value}\n")));
-            digest.update([0_u8]);
-        }
+
         let mut declared = GuardIndex::default();
         for (hub, sites) in declarations.iter().filter(|(_, sites)| !sites.is_empty()) {
             declared.begin(BenignCategory::Declared(hub.as_str().into()));
             for site in sites {
                 declared.add(site, GuardScope::Site);
-                digest.update(format!("{hub} {site}\n"));
             }
         }
-        let digest: [u8; 32] = digest.finalize().into();
-        let network = |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
+
+        let as_network =
+            |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
+        let allowed_networks: Vec<IpNet> = allowed.iter().filter_map(as_network).collect();
+        let generation = compute_generation(&lists, values);
+
         Self {
             local: local.finish(),
             declared: declared.finish(),
             lists,
             allowed: allowed.iter().cloned().collect(),
-            allowed_networks: IpNet::aggregate(&allowed.iter().filter_map(network).collect::<Vec<_>>()),
-            generation: u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()),
+            allowed_networks: IpNet::aggregate(&allowed_networks),
+            generation,
         }
     }
 
@@ -134,9 +137,20 @@ impl Guard {
             Observable::Digest(_) | Observable::FuzzyHash(_) => self.other(value),
             _ => None,
         };
-        reason
-            .or_else(|| self.lists.find(value).filter(|_| !self.is_in_allowed_network(value)))
-            .filter(|_| !self.allowed.contains(value))
+
+        let reason = match reason {
+            Some(reason) => reason,
+            None => {
+                let listed = self.lists.find(value)?;
+                if self.is_in_allowed_network(value) {
+                    return None;
+                }
+                listed
+            }
+        };
+
+        // An operator's exception overrides every source.
+        if self.allowed.contains(value) { None } else { Some(reason) }
     }
 
     /// Returns a reason if any of the indicator's values is known to be benign. Detection rules are not checked.
@@ -213,6 +227,8 @@ impl Guard {
             return Some(BenignReason::same(BenignCategory::PublicSuffix));
         }
         let NameMatches { exact, parent, site, shared_len, .. } = self.matches(name);
+
+        // A site does not protect its tenants, whose names lie below a public suffix or shared hosting.
         let site = site.filter(|(site, _)| site.len() > suffix_len.max(shared_len));
         match (exact, parent.or(site)) {
             (Some((scope, category)), _) if scope > GuardScope::Parent => Some(BenignReason::same(category.clone())),
@@ -233,36 +249,78 @@ impl Guard {
         exact.or(matches.parent).map(|(entry, category)| BenignReason::within(category, entry))
     }
 
+    /// Why a URL must be kept off block lists. A root URL is as benign as its host; one with a path can usually be
+    /// blocked.
     fn url(&self, url: &WebAddress) -> Option<BenignReason> {
-        // The URL is canonical, so it can be split without parsing it again.
-        let (_, rest) = url.as_str().split_once("://")?;
-        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-        let host = match host.strip_prefix('[') {
-            Some(address) => address.split_once(']')?.0,
-            None => host.split_once(':').map_or(host, |(host, _)| host),
-        };
+        let (host, path) = split_host_and_path(url)?;
         let is_root = matches!(path, "" | "/" | "/?");
+
         let reason = match builtin::network(host) {
             Some(address) => {
                 let reason = self.network(address)?;
-                (is_root || reason.category == BenignCategory::SpecialPurpose).then_some(reason)?
+                if !is_root && reason.category != BenignCategory::SpecialPurpose {
+                    return None;
+                }
+                reason
             }
             None if is_root => self.name(host)?,
             None => {
                 let (entry, category) = self.matches(host).urls?;
                 // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
-                let mut built_in = NameMatches::default();
-                BUILT_IN.name(host, &mut built_in);
-                let is_popular =
-                    built_in.site.is_some() || built_in.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent);
-                (*category == BenignCategory::SpecialPurpose || !is_popular)
-                    .then(|| BenignReason::within(category, entry))?
+                if is_popular_host(host) && *category != BenignCategory::SpecialPurpose {
+                    return None;
+                }
+                BenignReason::within(category, entry)
             }
         };
-        let is_allowed = !self.allowed.is_empty() && self.allowed.contains(&Observable::read(host));
-        (!is_allowed).then(|| reason.of_host(host))
+
+        // An operator's exception for a host also applies to its URLs.
+        if !self.allowed.is_empty() && self.allowed.contains(&Observable::read(host)) {
+            return None;
+        }
+        Some(reason.of_host(host))
     }
+}
+
+/// Hashes everything that a guard is built from, so that caches notice any change.
+fn compute_generation(lists: &IndexedLists, values: &LocalValues) -> u64 {
+    let LocalValues { own, constituents, benign, allowed, declared } = values;
+    let mut hasher = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
+
+    for group in [own, constituents, benign, allowed] {
+        for value in group {
+            hasher.update(format!("{value}\n"));
+        }
+        hasher.update([0_u8]);
+    }
+    for (hub, sites) in declared {
+        for site in sites {
+            hasher.update(format!("{hub} {site}\n"));
+        }
+    }
+
+    let digest: [u8; 32] = hasher.finalize().into();
+    u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
+}
+
+/// Returns the bare host, and the path with its query. The URL is canonical, so it need not be parsed again.
+fn split_host_and_path(url: &WebAddress) -> Option<(&str, &str)> {
+    let (_, rest) = url.as_str().split_once("://")?;
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+
+    let host_and_port = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    let host = match host_and_port.strip_prefix('[') {
+        Some(address) => address.split_once(']')?.0,
+        None => host_and_port.split_once(':').map_or(host_and_port, |(host, _)| host),
+    };
+    Some((host, path))
+}
+
+/// Whether the built-in data lists the host, or a site that it belongs to.
+fn is_popular_host(host: &str) -> bool {
+    let mut matches = NameMatches::default();
+    BUILT_IN.name(host, &mut matches);
+    matches.site.is_some() || matches.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent)
 }
 
 /// Whether [`Guard::check`] applies to this kind of value.

@@ -53,17 +53,19 @@ pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Opti
 fn convert(
     formats: &Formats,
     view: &VerifiedView,
-    purpose: ConversionTarget,
+    target: ConversionTarget,
 ) -> Result<Option<MispEvent>, RebuildError> {
-    let Some(EventUnits { mut units, losses }) = EventUnits::of(formats, view, purpose)? else {
+    let Some(EventUnits { mut units, losses }) = EventUnits::of(formats, view, target)? else {
         return Ok(None);
     };
+
     let share = view.share();
     let format = formats.get(&view.share().media_type)?.name();
-    let uuid = match purpose {
+    let uuid = match target {
         ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
         ConversionTarget::Server => element_uuid(&share.uuid, "losses"),
     };
+
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
     let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
     units.push(event_report(view, uuid, "Loss report".to_owned(), content, &strictest(view.units())));
@@ -78,70 +80,150 @@ pub(super) enum ConversionTarget {
     Server,
 }
 
+impl ConversionTarget {
+    /// The UUID that an indicator gets as an attribute of `event`.
+    fn attribute_uuid(self, event: &ObjectUuid, indicator: &Indicator) -> ObjectUuid {
+        match self {
+            Self::Reading => indicator.uuid,
+            Self::Server => element_uuid(event, &format!("{} {}", indicator.type_name, indicator.value)),
+        }
+    }
+
+    /// The tags that state a marking's conditions of use. Only a server's copy gets them.
+    fn condition_tags(self, marking: &Marking) -> Vec<String> {
+        match self {
+            Self::Reading => Vec::new(),
+            Self::Server => condition_tags(marking),
+        }
+    }
+}
+
 pub(super) struct EventUnits {
     pub(super) units: Units,
     pub(super) losses: Vec<Loss>,
 }
 
 impl EventUnits {
+    /// Converts the indicators of a view to the units of a MISP event, and lists what is lost. `None` if it has no
+    /// indicator.
     pub(super) fn of(
         formats: &Formats,
         view: &VerifiedView,
-        purpose: ConversionTarget,
+        target: ConversionTarget,
     ) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
         let schema = format.schema();
-        let event = view.share().uuid;
-        let is_for_server = purpose == ConversionTarget::Server;
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
-        let mut units = own_units(schema, view, &container.marking, format.name());
-        let tags = DescriptiveTags::of(schema, view);
-        let mut uuids = HashSet::new();
-        let mut report = LossCounter { has_texts: is_for_server, ..LossCounter::default() };
-        let identity = |one: &Indicator| match purpose {
-            ConversionTarget::Reading => one.uuid,
-            ConversionTarget::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
+        let is_for_server = target == ConversionTarget::Server;
+
+        let mut builder = EventBuilder {
+            schema,
+            view,
+            target,
+            event_marking: &container.marking,
+            units: own_units(schema, view, &container.marking, format.name()),
+            tags: DescriptiveTags::of(schema, view),
+            event_conditions: target.condition_tags(&container.marking),
+            losses: LossCounter { has_texts: is_for_server, ..LossCounter::default() },
         };
-        // Where a value is both observed and an indicator, the server gets the indicator.
-        let all = is_for_server.then(|| indicator::indicators(schema, view)).into_iter().flatten();
-        let to_detect: HashSet<ObjectUuid> = all.filter(|one| one.to_detect).map(|one| identity(&one)).collect();
-        let conditions = |marking: &Marking| if is_for_server { condition_tags(marking) } else { Vec::new() };
-        let event_conditions = conditions(&container.marking);
-        for source in view.units().iter() {
-            let Some(mut indicator) = indicator::of_unit(schema, view, &source) else {
-                report.add(schema, &source);
-                continue;
-            };
-            report.has_expiry |= indicator.valid_until.is_some();
-            indicator.uuid = identity(&indicator);
-            // Units without a UUID of their own may repeat a value.
-            if (indicator.to_detect || !to_detect.contains(&indicator.uuid)) && uuids.insert(indicator.uuid) {
-                let place = member("Attribute", &indicator.uuid);
-                let marking = indicator.marking.merge(&container.marking);
-                indicator.marking = marking.clone();
-                units.push(attribute(indicator, &place, purpose));
-                units.extend(tags.around(&source).map(|(name, marking)| tag(name, marking, &place)));
-                let own = conditions(&marking).into_iter().filter(|name| !event_conditions.contains(name));
-                units.extend(own.map(|name| tag(&name, &marking, &place)));
-            }
-        }
-        if uuids.is_empty() {
+
+        let attribute_count = builder.add_attributes();
+        if attribute_count == 0 {
             return Ok(None);
         }
-        units.extend(tags.of_object.iter().map(|(name, marking)| tag(name, marking, &[key("Event")])));
+
+        builder.add_event_tags();
         if is_for_server {
-            let own = event_conditions.into_iter().chain([origin_tag(format.name())]);
-            units.extend(own.map(|name| tag(&name, &container.marking, &[key("Event")])));
-            let ReportTexts { by_marking, omitted } = ReportTexts::of(schema, view.units(), &container.marking);
-            for (number, (marking, content)) in by_marking.into_iter().enumerate() {
-                // MISP has no tags on reports.
-                let name = format!("Texts ({})", marking.tlp.label());
-                let uuid = element_uuid(&event, &format!("texts {number}"));
-                units.push(event_report(view, uuid, name, content, &marking));
-            }
-            report.omitted_texts = omitted;
+            builder.add_server_tags(format.name());
+            builder.add_text_reports();
         }
-        Ok(Some(Self { units, losses: report.finish() }))
+        Ok(Some(Self { units: builder.units, losses: builder.losses.finish() }))
+    }
+}
+
+/// Collects the units of the event that a view is converted to.
+struct EventBuilder<'a> {
+    schema: &'a dyn Schema,
+    view: &'a VerifiedView,
+    target: ConversionTarget,
+    event_marking: &'a Marking,
+    units: Units,
+    tags: DescriptiveTags,
+    /// The tags with the event's conditions of use, which its attributes do not repeat.
+    event_conditions: Vec<String>,
+    losses: LossCounter,
+}
+
+impl EventBuilder<'_> {
+    /// Adds an attribute for each distinct indicator, and returns their number. Other units are counted for the loss report.
+    fn add_attributes(&mut self) -> usize {
+        let view = self.view;
+        let event_uuid = view.share().uuid;
+
+        // Where a value is both merely observed and marked for detection, a server gets only the latter.
+        let mut detection_uuids = HashSet::new();
+        if self.target == ConversionTarget::Server {
+            for indicator in indicator::indicators(self.schema, view).filter(|indicator| indicator.to_detect) {
+                detection_uuids.insert(self.target.attribute_uuid(&event_uuid, &indicator));
+            }
+        }
+
+        let mut added_uuids = HashSet::new();
+        for source in view.units().iter() {
+            let Some(mut indicator) = indicator::of_unit(self.schema, view, &source) else {
+                self.losses.add(self.schema, &source);
+                continue;
+            };
+            self.losses.has_expiry |= indicator.valid_until.is_some();
+
+            indicator.uuid = self.target.attribute_uuid(&event_uuid, &indicator);
+            if !indicator.to_detect && detection_uuids.contains(&indicator.uuid) {
+                continue;
+            }
+
+            // Units without a UUID of their own may repeat a value.
+            if added_uuids.insert(indicator.uuid) {
+                self.add_attribute(indicator, &source);
+            }
+        }
+        added_uuids.len()
+    }
+
+    /// Adds one attribute, with the tags of its source element and its own conditions of use.
+    fn add_attribute(&mut self, mut indicator: Indicator, source: &Unit) {
+        let path = member("Attribute", &indicator.uuid);
+        let marking = indicator.marking.merge(self.event_marking);
+        indicator.marking = marking.clone();
+        self.units.push(attribute(indicator, &path, self.target));
+
+        self.units.extend(self.tags.around(source).map(|(name, marking)| tag(name, marking, &path)));
+
+        let conditions = self.target.condition_tags(&marking);
+        let own_conditions = conditions.iter().filter(|name| !self.event_conditions.contains(name));
+        self.units.extend(own_conditions.map(|name| tag(name, &marking, &path)));
+    }
+
+    fn add_event_tags(&mut self) {
+        self.units.extend(self.tags.of_object.iter().map(|(name, marking)| tag(name, marking, &[key("Event")])));
+    }
+
+    /// Tags the event with its conditions of use, and with the format that it was converted from.
+    fn add_server_tags(&mut self, format_name: &str) {
+        let origin = origin_tag(format_name);
+        let names = self.event_conditions.iter().chain([&origin]);
+        self.units.extend(names.map(|name| tag(name, self.event_marking, &[key("Event")])));
+    }
+
+    /// Adds the object's descriptions and notes, as one event report for each marking.
+    fn add_text_reports(&mut self) {
+        let ReportTexts { by_marking, omitted } = ReportTexts::of(self.schema, self.view.units(), self.event_marking);
+        for (number, (marking, content)) in by_marking.into_iter().enumerate() {
+            // MISP has no tags on reports, so the name states the TLP.
+            let name = format!("Texts ({})", marking.tlp.label());
+            let uuid = element_uuid(&self.view.share().uuid, &format!("texts {number}"));
+            self.units.push(event_report(self.view, uuid, name, content, &marking));
+        }
+        self.losses.omitted_texts = omitted;
     }
 }
 
@@ -178,13 +260,16 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
         let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
         candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
     };
+
     let uuid = view.share().uuid;
     let event = [key("Event")];
     let fields = [("uuid", uuid.hyphenated().into()), ("analysis", "2".into())];
     let mut units = vec![Unit { uuid: Some(uuid), ..unit(UnitKind::Container, "event", container, &event, fields) }];
+
     let untitled = || (format!("Indicators ({format})"), container.clone());
     let (title, marking) = find(FieldRoles::TITLE).unwrap_or_else(untitled);
     units.push(unit(UnitKind::Other, "info", &marking, &event, [("info", title.into())]));
+
     if let Some((name, mut marking)) = find(FieldRoles::CREATOR_NAME) {
         let id = find(FieldRoles::CREATOR_ID).filter(|(id, _)| ObjectUuid::parse_hyphenated(id).is_ok());
         marking = id.iter().fold(marking, |all, (_, marking)| all.merge(marking));
@@ -194,16 +279,10 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
     units.into()
 }
 
-fn attribute(indicator: Indicator, place: &[PathStep], purpose: ConversionTarget) -> Unit {
+/// Builds the unit of the MISP attribute for an indicator, with its fields below `path`.
+fn attribute(indicator: Indicator, path: &[PathStep], target: ConversionTarget) -> Unit {
     let Indicator { uuid, type_name, value, marking, .. } = indicator;
-    let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
-    let optional = [
-        ("first_seen", indicator.first_seen.and_then(time)),
-        ("last_seen", indicator.last_seen.and_then(time)),
-        ("comment", indicator.comment),
-        ("valid_until", indicator.valid_until.filter(|_| purpose == ConversionTarget::Reading).and_then(time)),
-    ];
-    let fields = [
+    let mut fields: Vec<(&str, Value)> = vec![
         ("uuid", uuid.hyphenated().into()),
         ("type", type_name.as_str().into()),
         ("category", default_category(&type_name).unwrap_or("Other").into()),
@@ -211,11 +290,27 @@ fn attribute(indicator: Indicator, place: &[PathStep], purpose: ConversionTarget
         ("to_ids", indicator.to_detect.into()),
         ("timestamp", indicator.modified.to_string().into()),
     ];
-    let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
+
+    let format_time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
+    let valid_until = if target == ConversionTarget::Reading { indicator.valid_until } else { None };
+    let optional_fields = [
+        ("first_seen", indicator.first_seen.and_then(format_time)),
+        ("last_seen", indicator.last_seen.and_then(format_time)),
+        ("comment", indicator.comment),
+        ("valid_until", valid_until.and_then(format_time)),
+    ];
+    for (name, text) in optional_fields {
+        if let Some(text) = text {
+            fields.push((name, text.into()));
+        }
+    }
+
     // The names of vendors and products would link every advisory to every other.
-    let is_name = purpose == ConversionTarget::Server && type_name == "text";
-    let fields = fields.chain(is_name.then(|| ("disable_correlation", true.into())));
-    Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, place, fields) }
+    if target == ConversionTarget::Server && type_name == "text" {
+        fields.push(("disable_correlation", true.into()));
+    }
+
+    Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, path, fields) }
 }
 
 fn tag(name: &str, marking: &Marking, owner: &[PathStep]) -> Unit {
@@ -256,9 +351,9 @@ impl DescriptiveTags {
         let mut tags = Self::default();
         for unit in view.units().of_kind(UnitKind::Tag) {
             let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
-            let known = match element_of(&unit).filter(|_| !is_of_object) {
-                Some(element) => tags.of_elements.entry(element.to_vec()).or_default(),
-                None => &mut tags.of_object,
+            let known = match element_of(&unit) {
+                Some(element) if !is_of_object => tags.of_elements.entry(element.to_vec()).or_default(),
+                _ => &mut tags.of_object,
             };
             for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::of_tag(name) == Label::Other) {
                 if is_of_object || known.len() < TAGS_MAX {

@@ -69,28 +69,42 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
     }
 }
 
+/// Rebuilds the objects of a view that is already STIX, and adds the TLP marking definitions that they refer to.
 fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     let mut objects = Vec::new();
-    let mut colours = BTreeMap::<String, Marking>::new();
-    let mut losses = each_object(view, DefaultTlpMode::Written, |object, marking| {
-        let text = |key| object.text_at(key).map(String::from);
-        let object_of = StixObject::new(text, marking, object.raw.to_owned());
-        let ids = object.get("object_marking_refs").into_iter().flat_map(json::Value::members);
-        for id in ids.filter_map(|id| id.text()).filter(|_| object_of.spec_version == "2.1") {
-            if colour_of(&id).is_some() && colours.get(&*id).is_none_or(|known| known.tlp > object_of.tlp) {
-                colours.insert(id.into_owned(), object_of.marking.clone());
-            }
+    let mut tlp_definitions = BTreeMap::<String, Marking>::new();
+    let mut losses = each_object(view, DefaultTlpMode::Written, |source, marking| {
+        let object = StixObject::new(|key| source.text_at(key).map(String::from), marking, source.raw.to_owned());
+        if object.spec_version == "2.1" {
+            collect_tlp_definitions(source, &object.marking, &mut tlp_definitions);
         }
-        objects.push(object_of);
+        objects.push(object);
     })?;
     losses.extend(json::generalised_losses(view.units()));
-    // The TLP definitions are predefined, but many consumers expect them in the bundle.
-    objects.iter().for_each(|object| drop(colours.remove(&object.id)));
-    for (id, marking) in colours {
-        let definition = definition_of(&id).and_then(|text| serde_json::from_str(&text).ok());
-        objects.extend(definition.map(|definition| StixObject::of_value(&definition, marking)));
+
+    // The TLP definitions are predefined, but many consumers expect them in the bundle. Add those that it lacks.
+    for object in &objects {
+        tlp_definitions.remove(&object.id);
     }
+    for (id, marking) in tlp_definitions {
+        if let Some(text) = definition_of(&id)
+            && let Ok(definition) = serde_json::from_str(&text)
+        {
+            objects.push(StixObject::of_value(&definition, marking));
+        }
+    }
+
     Ok(StixObjects { objects, losses })
+}
+
+/// Records the TLP definitions that an object refers to. Each gets the marking of the object with the lowest TLP that uses it.
+fn collect_tlp_definitions(object: &json::Value<'_>, marking: &Marking, definitions: &mut BTreeMap<String, Marking>) {
+    let Some(references) = object.get("object_marking_refs") else { return };
+    for id in references.members().filter_map(|id| id.text()) {
+        if colour_of(&id).is_some() && definitions.get(&*id).is_none_or(|known| known.tlp > marking.tlp) {
+            definitions.insert(id.into_owned(), marking.clone());
+        }
+    }
 }
 
 fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
@@ -98,18 +112,20 @@ fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, Rebuil
     let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
     let published = UnixSeconds(in_seconds(view.share().version.0));
     let portions = EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
+
     let mut converter = EventConverter::default();
     let mut objects = Vec::new();
-    let mut last = None;
+    let mut last_portion = None;
     losses.into_iter().for_each(|loss| converter.add_loss(loss.what));
-    let marked = |object: &Value| StixObject::of_value(object, markings.of_object(object));
+    let to_stix_object = |object: &Value| StixObject::of_value(object, markings.of_object(object));
     for portion in portions.iter() {
-        let portion = last.insert(portion?);
-        objects.extend(converter.add(portion).iter().map(marked));
+        let portion = last_portion.insert(portion?);
+        objects.extend(converter.add(portion).iter().map(to_stix_object));
     }
+
     let losses = converter.losses().map(|what| Loss { what: what.clone() }).collect();
-    let end = last.map(|portion| converter.finish(&portion)).unwrap_or_default();
-    objects.extend(end.results.iter().flatten().chain(&end.shared).map(marked));
+    let end = last_portion.map(|portion| converter.finish(&portion)).unwrap_or_default();
+    objects.extend(end.results.iter().flatten().chain(&end.shared).map(to_stix_object));
     Ok(StixObjects { objects, losses })
 }
 
@@ -136,9 +152,12 @@ impl MarkingsByDefinition {
         let Some(ids) = object.get("object_marking_refs").and_then(Value::as_array) else {
             return self.container.clone();
         };
+        if object.get("granular_markings").is_some() {
+            return self.strictest.clone();
+        }
+
         let ids = BTreeSet::from_iter(ids.iter().filter_map(Value::as_str).map(str::to_owned));
-        let known = self.by_definitions.get(&ids).filter(|_| object.get("granular_markings").is_none());
-        known.unwrap_or(&self.strictest).clone()
+        self.by_definitions.get(&ids).unwrap_or(&self.strictest).clone()
     }
 }
 
@@ -150,7 +169,7 @@ impl StixObject {
         Self {
             id: text("id").unwrap_or_default(),
             spec_version: if is_2_1 { "2.1" } else { "2.0" },
-            version: text("modified").or_else(|| text("created")).filter(|_| !is_observable(&type_name)),
+            version: if is_observable(&type_name) { None } else { text("modified").or_else(|| text("created")) },
             type_name,
             tlp: marking.tlp,
             marking,

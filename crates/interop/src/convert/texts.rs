@@ -23,8 +23,9 @@ pub(super) struct ReportTexts {
 
 impl ReportTexts {
     pub(super) fn of(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
-        let mut all = Self::default();
+        let mut reports = Self::default();
         let mut bytes = 0;
+
         let is_prose = |kind| matches!(kind, UnitKind::Object | UnitKind::Other);
         for unit in units.iter().filter(|unit| is_prose(unit.kind) && schema.unit_role(unit) != UnitRole::Derived) {
             let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
@@ -32,13 +33,14 @@ impl ReportTexts {
                 let name = texts(schema, &unit, FieldRoles::NAME).next().map(|name| format!(": {}", printable(&name)));
                 let section = format!("## {}{}\n\n{text}\n\n", printable(&unit.type_name), name.unwrap_or_default());
                 if bytes + section.len() > TEXTS_BYTES_MAX {
-                    all.omitted += 1;
+                    reports.omitted += 1;
                     continue;
                 }
+
                 bytes += section.len();
-                all.by_marking.entry(unit.marking.merge(container)).or_default().push_str(&section);
+                reports.by_marking.entry(unit.marking.merge(container)).or_default().push_str(&section);
             }
         }
-        all
+        reports
     }
 }

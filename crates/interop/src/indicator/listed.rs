@@ -33,37 +33,48 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
     let mut objects = HashMap::<PathStep, (usize, ListedFields)>::new();
     let no_object = (0, ListedFields::default());
     let marking = Marking::unlabelled();
-    let mut found = Vec::new();
+    let mut matches = Vec::new();
+
     for unit in view.units().iter() {
         let Some((object, depth)) = place_of(&unit) else { continue };
         let fields = ListedFields::of(&unit, depth)?;
+
+        // Remember each MISP object, because its attributes inherit its times and its deletion.
         if unit.kind == UnitKind::Object {
             let rank = objects.len() + 1;
             objects.insert(object?.clone(), (rank, fields));
             continue;
         }
-        let (rank, around) = object.map_or(Some(&no_object), |step| objects.get(step))?;
+
+        let (rank, object_fields) = match object {
+            Some(step) => objects.get(step)?,
+            None => &no_object,
+        };
         let type_name = fields.type_name.filter(|name| default_category(name).is_some() && name != "datetime")?;
         let value = fields.value?;
-        if criteria.accept_plain(&type_name, fields.to_ids, fields.is_deleted || around.is_deleted) {
-            let indicator = Indicator {
-                uuid: unit.uuid?,
-                observables: observables_of(&type_name, MispSchema::type_named(&type_name), &value),
-                type_name,
-                value,
-                marking: marking.clone(),
-                to_detect: fields.to_ids,
-                modified: fields.modified.unwrap_or_else(|| in_seconds(view.share().version.0)),
-                first_seen: fields.first_seen.or(around.first_seen),
-                last_seen: fields.last_seen.or(around.last_seen),
-                valid_until: fields.valid_until.or(around.valid_until),
-                comment: None,
-            };
-            found.push((*rank, indicator));
+        if !criteria.accept_plain(&type_name, fields.to_ids, fields.is_deleted || object_fields.is_deleted) {
+            continue;
         }
+
+        let indicator = Indicator {
+            uuid: unit.uuid?,
+            observables: observables_of(&type_name, MispSchema::type_named(&type_name), &value),
+            type_name,
+            value,
+            marking: marking.clone(),
+            to_detect: fields.to_ids,
+            modified: fields.modified.unwrap_or_else(|| in_seconds(view.share().version.0)),
+            first_seen: fields.first_seen.or(object_fields.first_seen),
+            last_seen: fields.last_seen.or(object_fields.last_seen),
+            valid_until: fields.valid_until.or(object_fields.valid_until),
+            comment: None,
+        };
+        matches.push((*rank, indicator));
     }
-    found.sort_by_key(|(rank, _)| *rank);
-    Some(found.into_iter().map(|(_, indicator)| indicator).collect())
+
+    // The event's own attributes (rank 0) are served first, then those of each object in turn.
+    matches.sort_by_key(|(rank, _)| *rank);
+    Some(matches.into_iter().map(|(_, indicator)| indicator).collect())
 }
 
 /// For a unit with fields of a served attribute or object: the object that it is or is in, and the path length of that element.
@@ -83,19 +94,23 @@ fn place_of(unit: &Unit) -> Option<(Option<&PathStep>, usize)> {
 }
 
 impl ListedFields {
-    /// `None` if a field is shown only in a generalised form, or if the type or value is not a string.
+    /// Reads the fields of the element whose path has `depth` steps.
+    /// Returns `None` if a field is shown only in a generalised form, or if the type or value is not a string.
     fn of(unit: &Unit, depth: usize) -> Option<Self> {
         let mut fields = Self::default();
-        let mut exact: &[PathStep] = &[];
+        let mut last_exact_path: &[PathStep] = &[];
+
         for field in &unit.attributes {
+            // Generalised forms follow their exact value. If that is missing, it was withheld.
             match field.coarser_of() {
-                Some((path, _)) if path != exact => return None,
+                Some((path, _)) if path != last_exact_path => return None,
                 Some(_) => continue,
-                None => exact = &field.path,
+                None => last_exact_path = &field.path,
             }
+
             let Some([PathStep::Key(key)]) = field.path.get(depth..) else { continue };
             let json = || serde_json::from_str::<Value>(&field.value).unwrap_or_default();
-            let string = || text(field).filter(|_| field.value.starts_with('"'));
+            let string = || if field.value.starts_with('"') { text(field) } else { None };
             match key.as_str() {
                 "type" => fields.type_name = Some(string()?.into_owned()),
                 "value" => fields.value = Some(string()?.into_owned()),
@@ -108,6 +123,7 @@ impl ListedFields {
                 _ => {}
             }
         }
+
         Some(fields)
     }
 }

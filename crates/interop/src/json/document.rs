@@ -37,16 +37,20 @@ impl DocumentBuilder {
         if matches!(path.last(), Some(PathStep::Coarser(_))) {
             return Ok(());
         }
+
+        // Accept only leaves. Otherwise a peer could inject members that appear in no unit.
         let token = parse(value.as_bytes()).map_err(RebuildError::Value)?;
-        let empty = match &token.kind {
+        let is_leaf = match &token.kind {
             Kind::Scalar => true,
             Kind::Array(members) => members.is_empty(),
             Kind::Object(members) => members.is_empty(),
             Kind::Long(_) => false,
         };
-        if !empty {
+        if !is_leaf {
             return Err(RebuildError::Container);
         }
+
+        // With an empty path, the token is the whole document.
         let Some((first, rest)) = path.split_first() else {
             if self.root.is_some() {
                 return Err(RebuildError::Conflict);
@@ -54,6 +58,7 @@ impl DocumentBuilder {
             self.root = Some(JsonNode::Token(token.raw.to_owned()));
             return Ok(());
         };
+
         match self.root.get_or_insert_with(|| JsonNode::Container(JsonContainer::for_step(first))) {
             JsonNode::Container(container) => container.insert(first, rest, token.raw),
             JsonNode::Token(_) => Err(RebuildError::Conflict),

@@ -15,18 +15,35 @@ pub(super) fn text_of(fields: &[Attribute], depth: usize) -> Option<String> {
     write(fields, depth, &mut out).map(|()| out)
 }
 
+/// Writes the JSON value formed by `fields`, whose paths agree in their first `depth` steps. `None` for unusual
+/// input.
 fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
     let first = fields.first()?;
     let Some(first_step) = first.path.get(depth) else {
-        return (fields.len() == 1 && is_token(&first.value)).then(|| out.push_str(&first.value));
+        // The path ends here, so this must be exactly one scalar.
+        if fields.len() != 1 || !is_token(&first.value) {
+            return None;
+        }
+        out.push_str(&first.value);
+        return Some(());
     };
+
     let is_object = matches!(first_step, PathStep::Key(_));
     let mut seen = Vec::new();
     out.push(if is_object { '{' } else { '[' });
+
     for member in fields.chunk_by(|one, other| one.path.get(depth) == other.path.get(depth)) {
-        let step = member.first()?.path.get(depth).filter(|step| seen.len() < MEMBERS_MAX && !seen.contains(step))?;
-        out.push_str(if seen.is_empty() { "" } else { "," });
+        // A step that comes back means that the fields are not in document order.
+        let step = member.first()?.path.get(depth)?;
+        if seen.len() >= MEMBERS_MAX || seen.contains(&step) {
+            return None;
+        }
+
+        if !seen.is_empty() {
+            out.push(',');
+        }
         seen.push(step);
+
         match step {
             PathStep::Key(key) if is_object => {
                 write_key(key, out);
@@ -37,6 +54,7 @@ fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
         }
         write(member, depth + 1, out)?;
     }
+
     out.push(if is_object { '}' } else { ']' });
     Some(())
 }

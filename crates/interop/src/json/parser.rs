@@ -224,35 +224,36 @@ impl<'a> Parser<'a> {
         Ok(Value { raw: self.since(start), kind })
     }
 
+    /// Parses the object at the current position. Refuses duplicate keys, and more than [`KEYS_MAX`] members.
     fn object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
         self.open(depth)?;
         let mut members = Vec::new();
-        let mut seen = BTreeSet::new();
+        let mut later_keys = BTreeSet::new();
+
         self.skip_space();
         if self.take_if(b'}') {
             return Ok(members);
         }
+
         loop {
             self.skip_space();
             if members.len() == KEYS_MAX {
                 return Err(self.fault(JsonErrorKind::Keys));
             }
-            if self.peek() != Some(b'"') {
-                return Err(self.unexpected());
-            }
+
             let start = self.at;
-            let key = match self.string()? {
-                true => decode_string(self.since(start)),
-                false => self.text.get(start + 1..self.at - 1).map(Cow::Borrowed),
-            };
-            let key = key.ok_or(JsonError { offset: start, fault: JsonErrorKind::Escape })?;
+            let key = self.parse_key()?;
+
+            // Most objects are small, so the first keys are compared one by one, and only later ones go into a set.
             let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| *known == key);
-            if is_among_first || (members.len() >= KEYS_SCANNED && !seen.insert(key.clone())) {
+            if is_among_first || (members.len() >= KEYS_SCANNED && !later_keys.insert(key.clone())) {
                 return Err(JsonError { offset: start, fault: JsonErrorKind::DuplicateKey });
             }
+
             self.skip_space();
             self.expect(b':')?;
             members.push((key, self.value(depth + 1)?));
+
             self.skip_space();
             if self.take_if(b'}') {
                 return Ok(members);
@@ -261,22 +262,45 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses the key at the current position. It is copied only if it has escapes.
+    fn parse_key(&mut self) -> Result<Cow<'a, str>, JsonError> {
+        if self.peek() != Some(b'"') {
+            return Err(self.unexpected());
+        }
+
+        let start = self.at;
+        let has_escape = self.string()?;
+        let key = if has_escape {
+            decode_string(self.since(start))
+        } else {
+            self.text.get(start + 1..self.at - 1).map(Cow::Borrowed)
+        };
+        key.ok_or(JsonError { offset: start, fault: JsonErrorKind::Escape })
+    }
+
+    /// Parses the array at the current position. Of a long array only the text is kept, though every member is
+    /// validated.
     fn array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
         self.open(depth)?;
         let start = self.at;
         let mut members = Vec::new();
+
         self.skip_space();
         if self.take_if(b']') {
             return Ok(Kind::Array(members));
         }
+
         loop {
             let member = self.value(depth + 1)?;
+
+            // Parsed members take many times the memory of their text, so drop them once the array proves long.
             let is_long = self.long_levels > 0 && self.values > self.values_kept && self.at - start > ARRAY_BYTES_KEPT;
             if is_long {
                 members = Vec::new();
             } else {
                 members.push(member);
             }
+
             let inside = self.since(start);
             self.skip_space();
             if self.take_if(b']') {
@@ -355,12 +379,17 @@ impl<'a> Parser<'a> {
         Ok(unit)
     }
 
+    /// Skips the number at the current position, and checks it against the grammar of RFC 8259, section 6.
     fn number(&mut self) -> Result<(), JsonError> {
         let malformed = self.fault(JsonErrorKind::Number);
+
+        // The integer part is a single zero, or digits that do not begin with one.
         self.take_if(b'-');
         if !self.take_if(b'0') && self.digits() == 0 {
             return Err(malformed);
         }
+
+        // The fraction and the exponent are optional, but each needs a digit.
         if self.take_if(b'.') && self.digits() == 0 {
             return Err(malformed);
         }
@@ -372,6 +401,8 @@ impl<'a> Parser<'a> {
                 return Err(malformed);
             }
         }
+
+        // Report `01` or `1.2.3` as a malformed number, not as a number with something after it.
         match self.peek() {
             Some(b'0'..=b'9' | b'.' | b'+' | b'-' | b'e' | b'E') => Err(malformed),
             _ => Ok(()),

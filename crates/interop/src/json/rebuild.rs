@@ -47,45 +47,72 @@ pub fn each_member(
     mut visit: impl FnMut(RebuiltMember) -> Result<(), RebuildError>,
 ) -> Result<(), RebuildError> {
     let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
-    // A redacted copy is sorted by marking, so the units of one member can be far apart.
+    let depth = list.len() + 1;
+
+    // A redacted copy is sorted by marking, so the units of one member can be far apart. Find the last of each first.
     let mut last_units = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
-        last_units.extend(member_of(&unit, &list)?.map(|step| (step.clone(), number)));
+        if let Some(step) = member_of(&unit, &list)? {
+            last_units.insert(step.clone(), number);
+        }
     }
-    let mut open = HashMap::new();
+
+    let mut unfinished = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
         let Some(step) = member_of(&unit, &list)? else { continue };
-        let depth = list.len() + 1;
         let is_last = last_units.get(step) == Some(&number);
-        // Most members are one unit.
+
+        // Fast path: most members are one unit, which can be written without building a tree.
         if is_last
-            && !open.contains_key(step)
+            && !unfinished.contains_key(step)
             && !unit.attributes.iter().any(is_derived)
             && let Some(json) = in_order::text_of(&unit.attributes, depth)
         {
             visit(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
             continue;
         }
-        let (mut document, mut member) = open.remove(step).unwrap_or_else(|| {
-            let step = step.clone();
-            let marking = unit.marking.clone();
-            (DocumentBuilder::default(), RebuiltMember { step, json: String::new(), marking, generalised: Vec::new() })
-        });
-        for field in stated(&unit) {
-            document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
-        }
-        member.marking = member.marking.merge(&unit.marking);
-        for (path, form, field) in generalised(&unit) {
-            member.generalised.push((path.get(depth..).unwrap_or_default().to_vec(), form, field.value.clone()));
-        }
+
+        let mut member = unfinished.remove(step).unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
+        member.add_unit(&unit, depth)?;
         if is_last {
-            let json = document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
-            visit(RebuiltMember { json: json.unwrap_or_else(|| "{}".to_owned()), ..member })?;
+            visit(member.finish(step.clone()))?;
         } else {
-            open.insert(step.clone(), (document, member));
+            unfinished.insert(step.clone(), member);
         }
     }
     Ok(())
+}
+
+/// An array member whose units have not all been seen yet.
+struct PartialMember {
+    document: DocumentBuilder,
+    marking: Marking,
+    generalised: Vec<(Path, CoarserForm, String)>,
+}
+
+impl PartialMember {
+    fn new(marking: Marking) -> Self {
+        Self { document: DocumentBuilder::default(), marking, generalised: Vec::new() }
+    }
+
+    /// Adds the fields of a unit. The first `depth` steps of their paths lead to the member, and are dropped.
+    fn add_unit(&mut self, unit: &Unit, depth: usize) -> Result<(), RebuildError> {
+        for field in stated(unit) {
+            self.document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
+        }
+
+        self.marking = self.marking.merge(&unit.marking);
+        for (path, form, field) in generalised(unit) {
+            self.generalised.push((path.get(depth..).unwrap_or_default().to_vec(), form, field.value.clone()));
+        }
+        Ok(())
+    }
+
+    fn finish(self, step: PathStep) -> RebuiltMember {
+        let text = self.document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
+        let json = text.unwrap_or_else(|| "{}".to_owned());
+        RebuiltMember { step, json, marking: self.marking, generalised: self.generalised }
+    }
 }
 
 /// The values that [`rebuild`] leaves out because only a generalised form is shown, once for each field, type and form.

@@ -20,27 +20,35 @@ impl PathStepAllocator {
     /// Returns `named` if it is unused, otherwise the next ordinal for `marking`. If the member is a unit, `outer` is the marking
     /// of the unit that contains the array.
     pub(crate) fn next(&mut self, named: Option<PathStep>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
-        let mut step = match named.filter(|step| !self.used.contains(step)) {
-            Some(step) => step,
-            None if outer.is_none_or(|outer| outer == marking) => {
+        let mut step = match named {
+            Some(step) if !self.used.contains(&step) => step,
+            _ if outer.is_none_or(|outer| outer == marking) => {
                 self.plain += 1;
                 PathStep::Ordinal(self.plain - 1)
             }
-            None => {
-                let first = class_base(marking);
-                let mut next = self.of_class.get(&first).copied().unwrap_or(first);
-                while self.used.contains(&PathStep::Ordinal(next)) {
-                    next = next.wrapping_add(1);
-                }
-                self.of_class.insert(first, next.wrapping_add(1));
-                PathStep::Ordinal(next)
-            }
+            // A member with another marking is numbered apart, so that withholding it leaves no gap.
+            _ => PathStep::Ordinal(self.allocate_ordinal_for_marking(marking)),
         };
-        while let (true, PathStep::Ordinal(ordinal)) = (self.used.contains(&step), &mut step) {
+
+        while self.used.contains(&step)
+            && let PathStep::Ordinal(ordinal) = &mut step
+        {
             *ordinal = ordinal.wrapping_add(1);
         }
+
         self.used.insert(step.clone());
         step
+    }
+
+    fn allocate_ordinal_for_marking(&mut self, marking: &Marking) -> u32 {
+        let first = class_base(marking);
+        let mut ordinal = self.of_class.get(&first).copied().unwrap_or(first);
+        while self.used.contains(&PathStep::Ordinal(ordinal)) {
+            ordinal = ordinal.wrapping_add(1);
+        }
+
+        self.of_class.insert(first, ordinal.wrapping_add(1));
+        ordinal
     }
 }
 

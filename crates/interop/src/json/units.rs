@@ -129,25 +129,30 @@ struct EnclosingUnit<'m> {
 }
 
 impl JsonSplitter<'_> {
-    /// Opens a unit at the current path; `marking` is its effective one.
+    /// Makes `value` a unit at the current path, and adds the units derived from it. `marking` is its effective
+    /// one.
     fn unit(
         &mut self,
-        part: UnitSpec,
+        spec: UnitSpec,
         value: &Value<'_>,
         place: &[Step<'_>],
         marking: &Marking,
     ) -> Result<(), ParseError> {
-        let unit = self.open(part.kind, part.type_name, part.uuid, marking.clone());
+        let unit = self.open(spec.kind, spec.type_name, spec.uuid, marking.clone());
         self.inside(value, place, EnclosingUnit { unit, marking })?;
+
+        // Derived units are not in the document, so they go below a reserved step that no JSON member can have.
         let mut steps = PathStepAllocator::default();
-        for DerivedUnit { kind, type_name, uuid, marking: own, fields } in part.derived {
-            let own = own.merge(marking);
-            let step = steps.next(uuid.map(|uuid| PathStep::Uuid(uuid.0)), &own, Some(marking));
-            let unit = self.open(kind, type_name, uuid, own);
+        for derived in spec.derived {
+            let derived_marking = derived.marking.merge(marking);
+            let uuid_step = derived.uuid.map(|uuid| PathStep::Uuid(uuid.0));
+            let step = steps.next(uuid_step, &derived_marking, Some(marking));
+            let derived_unit = self.open(derived.kind, derived.type_name, derived.uuid, derived_marking);
+
             self.path.extend([PathStep::Tag(DERIVED.into()), step]);
-            for (key, token) in fields {
+            for (key, token) in derived.fields {
                 self.path.push(PathStep::Key(key.into()));
-                self.put(unit, token)?;
+                self.put(derived_unit, token)?;
                 self.path.pop();
             }
             self.path.truncate(self.path.len() - 2);
@@ -156,87 +161,103 @@ impl JsonSplitter<'_> {
     }
 
     /// Assigns the contents of `value` to the enclosing unit or to nested units.
-    fn inside(&mut self, value: &Value<'_>, place: &[Step<'_>], around: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn inside(
+        &mut self,
+        value: &Value<'_>,
+        place: &[Step<'_>],
+        enclosing: EnclosingUnit<'_>,
+    ) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Object(members) if !members.is_empty() => {
                 let mut place = place.to_vec();
                 for (key, member) in members {
                     place.push(Step::Key(key));
                     self.path.push(PathStep::Key(key.as_ref().into()));
+
+                    // The format's rule decides whether a unit starts at this member.
                     match (self.rule)(&place, member)? {
-                        Some(part) => {
-                            let marking = merged(&part.marking, around.marking)?;
-                            self.unit(part, member, &place, &marking)?;
+                        Some(spec) => {
+                            let marking = merged(&spec.marking, enclosing.marking)?;
+                            self.unit(spec, member, &place, &marking)?;
                         }
-                        None => self.inside(member, &place, around)?,
+                        None => self.inside(member, &place, enclosing)?,
                     }
-                    self.leave(around);
+
+                    self.leave(enclosing);
                     place.pop();
                 }
                 Ok(())
             }
-            Kind::Array(_) | Kind::Long(_) if self.opens_any(value, place)? => self.list(value, place, around),
-            _ => self.keep(value, around),
+
+            // If a unit starts anywhere in an array, each member becomes a unit, which preserves their order.
+            Kind::Array(_) | Kind::Long(_) if self.opens_any(value, place)? => self.list(value, place, enclosing),
+            _ => self.keep(value, enclosing),
         }
     }
 
-    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], around: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
         let mut place = place.to_vec();
         let mut steps = PathStepAllocator::default();
         for (index, member) in list.members().enumerate() {
             place.push(Step::Index(index));
-            let part = (self.rule)(&place, &member)?;
-            let part = part.unwrap_or_else(|| UnitSpec::new(UnitKind::Other, SIBLING, around.marking.clone()));
-            let marking = merged(&part.marking, around.marking)?;
-            self.path.push(steps.next(part.uuid.map(|uuid| PathStep::Uuid(uuid.0)), &marking, Some(around.marking)));
-            self.unit(part, &member, &place, &marking)?;
-            self.leave(around);
+            let spec = (self.rule)(&place, &member)?;
+            let spec = spec.unwrap_or_else(|| UnitSpec::new(UnitKind::Other, SIBLING, enclosing.marking.clone()));
+            let marking = merged(&spec.marking, enclosing.marking)?;
+
+            self.path.push(steps.next(spec.uuid.map(|uuid| PathStep::Uuid(uuid.0)), &marking, Some(enclosing.marking)));
+            self.unit(spec, &member, &place, &marking)?;
+            self.leave(enclosing);
             place.pop();
         }
         Ok(())
     }
 
+    /// Whether the format's rule starts a unit anywhere inside `value`.
     fn opens_any(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
         if value.kind == Kind::Scalar {
             return Ok(false);
         }
+
         let mut place = place.to_vec();
-        let mut opens = |step, member: &Value<'_>| {
-            place.push(step);
-            let opens = (self.rule)(&place, member)?.is_some() || self.opens_any(member, &place)?;
-            place.pop();
-            Ok::<_, ParseError>(opens)
-        };
         for (key, member) in value.fields() {
-            if opens(Step::Key(key), member)? {
+            place.push(Step::Key(key));
+            if self.is_or_contains_unit(member, &place)? {
                 return Ok(true);
             }
+            place.pop();
         }
+
         for (index, member) in value.members().enumerate() {
-            if opens(Step::Index(index), &member)? {
+            place.push(Step::Index(index));
+            if self.is_or_contains_unit(&member, &place)? {
                 return Ok(true);
             }
+            place.pop();
         }
         Ok(false)
     }
 
-    fn keep(&mut self, value: &Value<'_>, around: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn is_or_contains_unit(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
+        Ok((self.rule)(place, value)?.is_some() || self.opens_any(value, place)?)
+    }
+
+    fn keep(&mut self, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Scalar => self.put(around.unit, value.raw.to_owned()),
-            Kind::Object(members) if members.is_empty() => self.put(around.unit, "{}".to_owned()),
-            Kind::Array(members) if members.is_empty() => self.put(around.unit, "[]".to_owned()),
+            Kind::Scalar => self.put(enclosing.unit, value.raw.to_owned()),
+            Kind::Object(members) if members.is_empty() => self.put(enclosing.unit, "{}".to_owned()),
+            Kind::Array(members) if members.is_empty() => self.put(enclosing.unit, "[]".to_owned()),
             Kind::Object(members) => members
                 .iter()
-                .try_for_each(|(key, member)| self.keep_at(PathStep::Key(key.as_ref().into()), member, around)),
+                .try_for_each(|(key, member)| self.keep_at(PathStep::Key(key.as_ref().into()), member, enclosing)),
             Kind::Array(_) | Kind::Long(_) => (0..)
                 .zip(value.members())
-                .try_for_each(|(ordinal, member)| self.keep_at(PathStep::Ordinal(ordinal), &member, around)),
+                .try_for_each(|(ordinal, member)| self.keep_at(PathStep::Ordinal(ordinal), &member, enclosing)),
         }
     }
 
-    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, around: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
         self.path.push(step);
-        self.keep(value, around)?;
+        self.keep(value, enclosing)?;
         self.path.pop();
         Ok(())
     }
@@ -258,9 +279,9 @@ impl JsonSplitter<'_> {
     }
 
     /// Leaves a member. On returning to the container, flushes the completed units.
-    fn leave(&mut self, around: EnclosingUnit<'_>) {
+    fn leave(&mut self, enclosing: EnclosingUnit<'_>) {
         self.path.pop();
-        if around.unit == 0 {
+        if enclosing.unit == 0 {
             self.flush();
         }
     }
@@ -271,8 +292,8 @@ impl JsonSplitter<'_> {
     }
 }
 
-fn merged(own: &Marking, around: &Marking) -> Result<Marking, ParseError> {
-    let marking = own.merge(around);
+fn merged(own: &Marking, enclosing: &Marking) -> Result<Marking, ParseError> {
+    let marking = own.merge(enclosing);
     if marking != *own {
         marking.check_limits()?;
     }

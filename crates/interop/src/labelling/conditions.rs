@@ -99,11 +99,14 @@ fn term(value: &str) -> Option<BTreeSet<String>> {
 
 /// An RFC 3339 time, or a date, which means its start in UTC. A time without an offset is ambiguous.
 fn time(value: &str) -> Option<UnixSeconds> {
-    let start_of_day = || {
-        let date = Date::strptime("%Y-%m-%d", value).ok().filter(|_| value.len() == "2027-01-15".len())?;
-        Some(date.to_zoned(TimeZone::UTC).ok()?.timestamp())
+    let time = match value.parse::<Timestamp>() {
+        Ok(time) => time,
+        Err(_) if value.len() == "2027-01-15".len() => {
+            let date = Date::strptime("%Y-%m-%d", value).ok()?;
+            date.to_zoned(TimeZone::UTC).ok()?.timestamp()
+        }
+        Err(_) => return None,
     };
-    let time = value.parse::<Timestamp>().ok().or_else(start_of_day)?;
     time.as_second().try_into().ok().map(UnixSeconds)
 }
 

@@ -62,50 +62,62 @@ impl<'t> Label<'t> {
 
     /// The restrictions that a tag names anywhere in its text, in any vocabulary: `Threat tlp:Red`, `ais-marking:TLPMarking="AMBER"`.
     pub(crate) fn mentioned_in(text: &str) -> Vec<Self> {
+        // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
         let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(skeleton).collect();
         let joined = words.concat();
         let has_word = |word: &str| words.iter().any(|known| known == word);
+
+        // A colour counts directly after `tlp`, or anywhere in a text that is about TLP.
         let is_about_tlp = words.iter().any(|word| word.starts_with("tlp") || word.ends_with("tlp"))
             || joined.contains("trafficlight");
-        let names = |colour: &str| {
+        let names_colour = |colour: &str| {
             joined.split("tlp").skip(1).any(|rest| rest.starts_with(colour)) || is_about_tlp && has_word(colour)
         };
+
         let mut labels = Vec::new();
         if joined.contains("tlpexchr") {
             labels.push(Self::ChathamHouse);
         }
-        match COLOURS.into_iter().find(|colour| names(colour)) {
-            _ if is_about_tlp && joined.contains("amberstrict") && !names("red") => {
-                labels.push(Self::AtLeast(Tlp::AmberStrict));
-            }
-            Some(colour) => labels.extend(tlp(colour).map(Self::AtLeast)),
-            None if labels.is_empty()
-                && has_word("tlp")
-                && ["tlp:", "tlp="].iter().any(|it| skeleton(text).contains(it)) =>
-            {
+
+        // Take the strictest level named. A `tlp:` with nothing readable after it holds the element for review.
+        if is_about_tlp && joined.contains("amberstrict") && !names_colour("red") {
+            labels.push(Self::AtLeast(Tlp::AmberStrict));
+        } else if let Some(colour) = COLOURS.into_iter().find(|colour| names_colour(colour)) {
+            labels.extend(tlp(colour).map(Self::AtLeast));
+        } else if labels.is_empty() && has_word("tlp") {
+            let folded = skeleton(text);
+            if folded.contains("tlp:") || folded.contains("tlp=") {
                 labels.push(Self::Held(HeldReason::UnknownLabel));
             }
-            None => {}
         }
+
         // The other PAP levels are less strict than the default.
-        let colours = [("papred", Pap::Red), ("papamber", Pap::Amber)];
-        let stated = colours.into_iter().find(|(name, _)| has_word(name) || has_word("pap") && joined.contains(name));
-        labels.extend(stated.map(|(_, pap)| Self::Pap(pap)));
+        for (name, level) in [("papred", Pap::Red), ("papamber", Pap::Amber)] {
+            if has_word(name) || (has_word("pap") && joined.contains(name)) {
+                labels.push(Self::Pap(level));
+                break;
+            }
+        }
         labels
     }
 
+    /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label still restricts
+    /// its element.
     fn of_odd_name(name: &str) -> Self {
         if UNPROTECTED.iter().any(|tag| tag.eq_ignore_ascii_case(name)) {
             return Self::Other;
         }
+
+        // Judge the name by how it looks, because a reader would take a look-alike for the real label.
         let skeleton = skeleton(name);
         if claims(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
-            let plain = skeleton.starts_with("tlp:") && is_plain(name);
-            return Self::Held(if plain { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
+            let is_mistyped = skeleton.starts_with("tlp:") && is_plain(name);
+            return Self::Held(if is_mistyped { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
         }
         if claims(&skeleton, "pap") {
             return Self::UnknownPap;
         }
+
         let namespace = skeleton.split(':').next().unwrap_or_default();
         if let Some(scheme) = CLASSIFIED.into_iter().find(|scheme| *scheme == namespace) {
             return Self::Classified(scheme);
@@ -203,13 +215,18 @@ pub(crate) fn is_invisible(c: char) -> bool {
 /// Maps the Unicode TS 39 confusables of the characters in `tlp:`, `pap:` and the colours to ASCII.
 pub(crate) fn look_alike(c: char) -> char {
     match c {
+        // The full-width forms are ASCII at a fixed offset.
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(c as u32 - 0xfee0).unwrap_or(c),
+
+        // The letters of `tlp` and `pap`.
         'т' | 'Т' | 'τ' | 'Τ' | 'ť' | 'ţ' | 'ț' | 'ŧ' | '†' => 't',
         '1' | '|' | 'ı' | 'ɪ' | 'ӏ' | 'Ӏ' | 'ł' | 'ĺ' | 'ľ' | 'ⅼ' | 'ℓ' | 'ʟ' | 'ι' | 'І' | 'і' | 'ا' => {
             'l'
         }
         'р' | 'Р' | 'ρ' | 'Ρ' | 'þ' | 'ƿ' => 'p',
         'а' | 'А' | 'α' | 'Α' | 'à'..='å' | 'À'..='Å' => 'a',
+
+        // The other letters of the colours.
         'в' | 'В' | 'Β' | 'Ь' | 'ь' => 'b',
         'с' | 'С' | 'ϲ' | 'Ϲ' | 'ⅽ' | 'ç' | 'Ç' => 'c',
         'ԁ' | 'Ԁ' | 'ⅾ' => 'd',
@@ -221,6 +238,7 @@ pub(crate) fn look_alike(c: char) -> char {
         'г' | 'ʀ' => 'r',
         'ѕ' | 'Ѕ' => 's',
         'ԝ' | 'Ԝ' | 'ω' | 'ѡ' => 'w',
+
         '׃' | '։' | '∶' | 'ː' | '꞉' | '፡' | 'ⵓ' => ':',
         _ => c,
     }

@@ -56,11 +56,18 @@ impl StatedHandling {
 
     /// Merges two sets of labels, taking the stricter value of each property.
     pub(crate) fn and(&self, other: &Self) -> Self {
+        // Only groups that both sides allow remain. `None` means no limit.
         let groups = match (&self.groups, &other.groups) {
             (Some(one), Some(other)) => Some(one & other),
             (one, other) => one.clone().or_else(|| other.clone()),
         };
-        let mut both = Self {
+        let conditions = match (&self.conditions, &other.conditions) {
+            (Some(one), Some(other)) => Some(one.merge(other)),
+            (one, other) => one.clone().or_else(|| other.clone()),
+        };
+
+        // Stricter values sort higher, and any stated value above `None`.
+        let mut merged = Self {
             tlp: self.tlp.max(other.tlp),
             floor: self.floor.max(other.floor),
             pap: self.pap.max(other.pap),
@@ -71,13 +78,14 @@ impl StatedHandling {
             exercise: self.exercise || other.exercise,
             role: self.role.max(other.role),
             terms: self.terms.clone(),
-            conditions: match (&self.conditions, &other.conditions) {
-                (Some(one), Some(other)) => Some(one.merge(other)),
-                (one, other) => one.clone().or_else(|| other.clone()),
-            },
+            conditions,
         };
-        other.terms.iter().for_each(|term| both.add_term(term));
-        both
+
+        // Add the terms one by one, so that their number stays limited.
+        for term in &other.terms {
+            merged.add_term(term);
+        }
+        merged
     }
 
     /// Adds terms of use in the source's words.
@@ -87,7 +95,7 @@ impl StatedHandling {
         self.terms.insert(if fits { term } else { FURTHER_TERMS.to_owned() });
     }
 
-    /// The effective marking.
+    /// Fills in the defaults and returns the effective marking. Fails if that exceeds a size limit.
     pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
         let base = match (self.held, self.tlp, self.floor) {
             (Some(reason), ..) => HandlingRules::held(reason),
@@ -96,6 +104,7 @@ impl StatedHandling {
             (None, None, Some(floor)) if floor >= Tlp::Amber => HandlingRules::new(floor.max(Tlp::AmberStrict)),
             (None, None, _) => HandlingRules::unlabelled(),
         };
+
         let marking = Marking::stated(HandlingRules {
             pap: self.pap.unwrap_or(base.pap),
             groups: self.groups.clone(),
@@ -106,9 +115,11 @@ impl StatedHandling {
             licences: self.terms.clone(),
             ..base
         })?;
+
         let Some(conditions) = &self.conditions else { return Ok(marking) };
-        let marking = marking.merge(conditions);
-        marking.check_limits().map(|()| marking)
+        let merged = marking.merge(conditions);
+        merged.check_limits()?;
+        Ok(merged)
     }
 }
 
@@ -141,7 +152,8 @@ impl<'r> LabelCollector<'r> {
         Self { place, warnings, stated: StatedHandling::default(), tlps: BTreeSet::new(), paps: BTreeSet::new() }
     }
 
-    /// Adds a label; `written` is its original text.
+    /// Applies one label to the element, and warns where its author may not expect the effect. `written` is its
+    /// original text.
     pub(crate) fn label(&mut self, label: Label<'_>, written: &str) {
         match label {
             Label::Tlp(tlp) => self.add(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
@@ -153,6 +165,9 @@ impl<'r> LabelCollector<'r> {
             }
             Label::NoSync => self.add(&StatedHandling::default().own_organisation_only()),
             Label::Pap(pap) => self.add(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
+
+            // Fail safe: an unknown PAP counts as RED, and unreadable or classified labels hold the element for
+            // review.
             Label::UnknownPap => {
                 self.add(&StatedHandling { pap: Some(Pap::Red), ..StatedHandling::default() });
                 self.warn(Warning::UnknownPap { label: printable(written), place: self.place.to_owned() });
@@ -165,9 +180,12 @@ impl<'r> LabelCollector<'r> {
                 let held = Some(HeldReason::Classified);
                 self.add(&StatedHandling { held, classifications: [scheme].into(), ..StatedHandling::default() });
             }
+
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
             Label::Iep { field, value } => read_term(self, field, value),
+
+            // Any other tag may still be a condition of use, such as an embargo.
             Label::Other => self.condition(written),
         }
     }

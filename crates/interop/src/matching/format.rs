@@ -39,8 +39,12 @@ impl MatchMessage {
         check_media_type(view, MATCH_MEDIA_TYPE)?;
         let share = view.share();
         let units = view.units();
-        let unit = units.first().filter(|_| units.len() == 1).ok_or(RebuildError::Match("expected a single unit"))?;
+        let unit = match units.first() {
+            Some(unit) if units.len() == 1 => unit,
+            _ => return Err(RebuildError::Match("expected a single unit")),
+        };
         let message = read(&unit).map_err(RebuildError::Match)?;
+
         // The tree has twice the leaves of the unit's region, because the system leaves are padded to the same size.
         let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
         if (share.uuid, share.version, share.padded_count) != (message.id, ObjectVersion(1), leaves) {
@@ -71,11 +75,13 @@ impl Format for MatchFormat {
         if native.len() > DOCUMENT_BYTES_MAX {
             return Err(ParseError::Overfull);
         }
+
         let invalid = |reason| ParseError::NotThisFormat { format: NAME, reason };
         let container = UnitSpec::new(UnitKind::Container, NAME, Marking::new(Tlp::AmberStrict));
         let units = json::cut(&json::parse(native)?, container, |_, _| Ok(None))?;
         let unit = units.into_iter().next().ok_or(invalid("it is empty"))?;
         let message = read(&unit).map_err(invalid)?;
+
         let uuid = message.id;
         let marking = message.marking()?;
         let units = vec![Unit { uuid: Some(uuid), marking: marking.clone(), ..unit }].into();
@@ -120,36 +126,43 @@ struct MatchFields<'u> {
     lists: BTreeMap<&'u str, Vec<&'u str>>,
 }
 
+/// Parses and validates the private matching message in a unit. The error says what is wrong with it.
 fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
     let mut fields = MatchFields::of(unit)?;
     let id = fields.uuid("id").ok_or("`id` is not a UUID")?;
     let at = fields.parse("at").ok_or("`at` is not a time in seconds")?;
-    let no_query = "`query` is not a UUID";
-    let no_elements = "`elements` are not 64 hexadecimal digits each";
+
+    let invalid_query = "`query` is not a UUID";
+    let invalid_elements = "`elements` are not 64 hexadecimal digits each";
     let body = match fields.text("kind") {
         Some("offer") => MatchBody::Offer {
             per_day: fields.parse("per_day").ok_or("`per_day` is not a number")?,
             needs_approval: fields.parse("needs_approval").ok_or("`needs_approval` is not true or false")?,
             tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
         },
-        Some("query") => MatchBody::Query { elements: fields.elements().ok_or(no_elements)? },
+        Some("query") => MatchBody::Query { elements: fields.elements().ok_or(invalid_elements)? },
         Some("answer") => MatchBody::Answer {
-            query: fields.uuid("query").ok_or(no_query)?,
+            query: fields.uuid("query").ok_or(invalid_query)?,
             offer: fields.uuid("offer").ok_or("`offer` is not a UUID")?,
-            elements: fields.elements().ok_or(no_elements)?,
+            elements: fields.elements().ok_or(invalid_elements)?,
         },
         Some("refusal") => MatchBody::Refusal {
-            query: fields.uuid("query").ok_or(no_query)?,
+            query: fields.uuid("query").ok_or(invalid_query)?,
             cause: MatchRejectionReason::from_name(fields.text("cause").ok_or("`cause` is not a string")?),
         },
         _ => return Err("`kind` is not offer, query, answer or refusal"),
     };
-    // Further fields could change the size class that an auditor sees.
+
+    // Reading a field removes it, so any that remain are unknown. They could change the size class that an auditor sees.
     if !fields.scalars.is_empty() || !fields.lists.is_empty() {
         return Err("it has an unknown field");
     }
+
     let message = MatchMessage::new(id, UnixSeconds(at), body);
-    message.fault().map_or(Ok(message), Err)
+    match message.fault() {
+        Some(reason) => Err(reason),
+        None => Ok(message),
+    }
 }
 
 impl<'u> MatchFields<'u> {
@@ -157,6 +170,7 @@ impl<'u> MatchFields<'u> {
         if unit.kind != UnitKind::Container || unit.attributes.len() > FIELDS_MAX {
             return Err("it has too many fields, or no container");
         }
+
         let mut fields = Self::default();
         for field in &unit.attributes {
             let is_in_place = match field.path.as_slice() {

@@ -162,13 +162,16 @@ impl MatchMessage {
             {
                 Some("the number of `tags` is not a power of two from 1,024 to 1,048,576")
             }
+
             // Searching unsorted tags would miss matches.
             MatchBody::Offer { tags, .. } if !tags.is_sorted() => Some("`tags` are not sorted"),
+
             MatchBody::Query { elements } | MatchBody::Answer { elements, .. }
                 if !QUERY_SIZES.contains(&elements.len()) =>
             {
                 Some("the number of `elements` is not 16, 128 or 1,024")
             }
+
             MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }
                 if !answer_ids(query).contains(&self.id) =>
             {

@@ -22,6 +22,7 @@ impl CveId {
         let prefix = parts.next()?;
         let year = parts.next()?;
         let number = parts.next()?;
+
         let are_digits = |text: &str| text.bytes().all(|c| c.is_ascii_digit());
         let is_id = prefix.eq_ignore_ascii_case("cve")
             && year.len() == YEAR_DIGITS
@@ -29,7 +30,11 @@ impl CveId {
             && are_digits(year)
             && are_digits(number)
             && parts.next().is_none();
-        is_id.then(|| year.parse().ok()).flatten().map(|year| Self { year, number: number.to_owned() })
+        if !is_id {
+            return None;
+        }
+
+        Some(Self { year: year.parse().ok()?, number: number.to_owned() })
     }
 }
 
@@ -41,11 +46,14 @@ impl Display for CveId {
 
 /// `AS64500`, `ASN 64500`.
 pub(super) fn autonomous_system(text: &str) -> Option<u32> {
-    let rest = text.get(2..).filter(|_| text.get(..2).is_some_and(|prefix| prefix.eq_ignore_ascii_case("as")))?;
+    let (prefix, rest) = text.split_at_checked(2)?;
+    if !prefix.eq_ignore_ascii_case("as") {
+        return None;
+    }
     as_number(rest.strip_prefix(['n', 'N']).unwrap_or(rest).trim_start())
 }
 
 /// Parses an AS number without its prefix.
 pub(super) fn as_number(text: &str) -> Option<u32> {
-    text.bytes().all(|c| c.is_ascii_digit()).then(|| text.parse().ok()).flatten()
+    if text.bytes().all(|c| c.is_ascii_digit()) { text.parse().ok() } else { None }
 }

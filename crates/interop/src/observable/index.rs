@@ -115,15 +115,18 @@ impl Observable {
                 let levels = [family.outer, family.inner, host.prefix_len()].map(|length| prefix(&host, length));
                 IndexKey::new(family.addresses, levels, &family.widths)
             }
+
             Self::Network(network) => {
                 let family = FamilyLayout::of(network);
                 let anchor = family.anchors().into_iter().find(|anchor| *anchor <= network.prefix_len());
                 family.anchor_key(network, anchor.unwrap_or(0))
             }
+
             Self::Domain(name) => {
                 let levels = [2, 3, usize::MAX].map(|count| last_labels(name, count));
                 IndexKey::new(IndexKind::Domain, levels, &DOMAIN_WIDTHS)
             }
+
             // Any search value may be a file name, so sharing the key saves a second lookup.
             Self::FileName(name) => Self::read_value(name).index_key(),
             other => IndexKey::new(IndexKind::Value, [other.key().to_lowercase().into_bytes()], &[INDEX_KEY_BYTES]),

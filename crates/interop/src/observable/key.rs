@@ -45,6 +45,7 @@ pub(super) fn inside(network: &IpNet) -> impl Iterator<Item = String> {
     let length = usize::from(network.prefix_len());
     let whole = length / DIGIT_BITS;
     let rest = length % DIGIT_BITS;
+
     let digits = digits(network.addr());
     let head = digits.get(..whole).unwrap_or_default().to_owned();
     let first = digits.get(whole..=whole).and_then(|digit| u8::from_str_radix(digit, 16).ok()).unwrap_or(0);
@@ -52,6 +53,7 @@ pub(super) fn inside(network: &IpNet) -> impl Iterator<Item = String> {
         0 => vec![String::new()],
         rest => (0..1_u8 << (DIGIT_BITS - rest)).map(|low| format!("{:x}", first | low)).collect(),
     };
+
     let kinds = [address_prefix(network.addr(), "ip"), address_prefix(network.addr(), "net")];
     kinds.into_iter().flat_map(move |kind| {
         let head = head.clone();

@@ -35,7 +35,10 @@ impl Mailbox {
 
     /// Parses a percent-encoded address from a URL query: `a%2Bb%40evil.example`.
     pub(super) fn read_encoded(text: &str) -> Option<Self> {
-        text.contains("%40").then(|| Self::read(&percent_decode_str(text).decode_utf8().ok()?))?
+        if !text.contains("%40") {
+            return None;
+        }
+        Self::read(&percent_decode_str(text).decode_utf8().ok()?)
     }
 
     /// The domain part.

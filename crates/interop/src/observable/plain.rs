@@ -28,6 +28,7 @@ pub(crate) fn refanged(text: &str) -> String {
 fn plain_part(type_name: &str, value: &str) -> Option<String> {
     let read = || typed(type_name, value);
     let bare = || inner(&visible(value)).map(refang);
+
     let plain = match type_name {
         "ip-src" | "ip-dst" | "ip" => {
             Some(read()).filter(|read| matches!(read, Observable::Address(_) | Observable::Network(_)))?.to_string()
@@ -44,6 +45,7 @@ fn plain_part(type_name: &str, value: &str) -> Option<String> {
         },
         _ => value.trim().to_owned(),
     };
+
     (!plain.is_empty()).then_some(plain)
 }
 
@@ -57,11 +59,13 @@ fn name(text: &str) -> Option<String> {
 /// Only scheme and host are rewritten: a sensor compares the path byte by byte.
 fn url(text: &str) -> Option<String> {
     WebAddress::read(text)?;
+
     let has_scheme = |(scheme, _): &(&str, &str)| !scheme.contains(['/', '?']);
     let (scheme, rest) = match text.split_once("://").filter(has_scheme) {
         Some((scheme, rest)) => (format!("{}://", scheme.to_ascii_lowercase()), rest),
         None => (String::new(), text),
     };
+
     let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     let authority = match (Host::read(authority), service(authority)) {
         (Some(Host::Address(address)), _) if address.is_ipv6() => format!("[{address}]"),

@@ -68,7 +68,7 @@ fn without_partial_forms(text: &str) -> String {
     // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");
-    replace_all(text, |rest| partial(rest).filter(|_| is_escaped || !rest.starts_with('\\'))).into_owned()
+    replace_all(text, |rest| if is_escaped || !rest.starts_with('\\') { partial(rest) } else { None }).into_owned()
 }
 
 /// `find` gives the replacement for the start of a text, and how many bytes it replaces.
@@ -86,25 +86,30 @@ fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usi
     if done == 0 { text.into() } else { (replaced + text.get(done..).unwrap_or_default()).into() }
 }
 
+/// Replaces defanged symbols such as `[.]` and `(at)` with their plain forms. Round brackets are valid in a URL
+/// path, and stay there.
 fn without_brackets(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // Track these while scanning, since looking back at each bracket would be quadratic. Replacements keep their slashes.
     let mut has_scheme = false;
     let mut has_path = false;
+
     for c in text.chars() {
         out.push(c);
         if !has_scheme && c == '/' && out.ends_with("://") {
-            (has_scheme, has_path) = (true, false);
+            has_scheme = true;
+            has_path = false;
         } else if matches!(c, '/' | '?' | '#') {
             has_path = true;
         }
+
         // Matching at the end of the output also handles nested forms, when their closing bracket arrives.
-        let replaced = match c {
+        let replacement = match c {
             ']' | '}' => at_end(&out, &BRACKETED),
             ')' if !has_path => at_end(&out, &ROUND),
             _ => None,
         };
-        if let Some((start, plain)) = replaced {
+        if let Some((start, plain)) = replacement {
             out.truncate(start);
             out.push_str(plain);
         }
@@ -122,7 +127,10 @@ fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static
 
 /// The plain form and length of a defanged symbol at the start of the text.
 pub(super) fn at_start(text: &str) -> Option<(&'static str, usize)> {
-    text.starts_with(SYMBOL_STARTS).then(|| bracketed(text).or_else(|| partial(text)))?
+    if !text.starts_with(SYMBOL_STARTS) {
+        return None;
+    }
+    bracketed(text).or_else(|| partial(text))
 }
 
 /// A symbol in brackets, with the spaces around it.
@@ -130,14 +138,16 @@ fn bracketed(text: &str) -> Option<(&'static str, usize)> {
     let symbol = Some(text.strip_prefix(' ').unwrap_or(text)).filter(|it| it.starts_with(['[', '{', '(', '\\']))?;
     let starts_with = |form: &str| symbol.get(..form.len()).is_some_and(|start| start.eq_ignore_ascii_case(form));
     let (form, plain) = BRACKETED.iter().chain(&ROUND).find(|(form, _)| starts_with(form))?;
+
     let is_spaced = symbol.len() < text.len();
     // In `198.51.100.7 (AT) today`, it is Austria's country code.
     if is_spaced && symbol.get(1..3) == Some("AT") {
         return None;
     }
+
     // Consume a following space only if one precedes the symbol too. In `end[.] Next`, the dot ends a sentence.
     let after = symbol.get(form.len()..)?;
-    let after = after.strip_prefix(' ').filter(|_| is_spaced).unwrap_or(after);
+    let after = if is_spaced { after.strip_prefix(' ').unwrap_or(after) } else { after };
     Some((plain, text.len() - after.len()))
 }
 

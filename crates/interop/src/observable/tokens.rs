@@ -82,26 +82,35 @@ impl<'t> Tokens<'t> {
     fn address(&self, start: usize) -> Option<(IpAddr, usize)> {
         // Skip ordinary words cheaply: an IPv6 address has a colon within its first five characters.
         self.characters(start).take(5).find(|(character, _)| *character == ':')?;
-        let mut written = String::new();
-        let mut ends = Vec::new();
-        let mut at = start;
+
+        // Collect what could be an address. It can end wherever no letter or digit follows.
+        let mut candidate = String::new();
+        let mut possible_ends = Vec::new();
+        let mut offset = start;
         let mut characters = self.characters(start);
-        while written.len() <= ADDRESS_CHARS_MAX {
+        while candidate.len() <= ADDRESS_CHARS_MAX {
             let next = characters.next();
-            ends.extend(next.is_none_or(|(character, _)| !is_word(character)).then_some((written.len(), at)));
+            if next.is_none_or(|(character, _)| !is_word(character)) {
+                possible_ends.push((candidate.len(), offset));
+            }
             match next {
                 Some((character, end)) if character.is_ascii_hexdigit() || matches!(character, ':' | '.') => {
-                    written.push(character);
-                    at = end;
+                    candidate.push(character);
+                    offset = end;
                 }
                 _ => break,
             }
         }
-        ends.into_iter().rev().find_map(|(length, end)| {
-            // Without a digit, `add::face` is more likely source code.
-            let written = written.get(..length).filter(|it| it.contains(':') && it.contains(char::is_numeric))?;
-            Some((address::address(written)?, end))
-        })
+
+        // Take the longest prefix that parses. Without a digit, as in `add::face`, it is more likely source code.
+        for (length, end) in possible_ends.into_iter().rev() {
+            let Some(prefix) = candidate.get(..length) else { continue };
+            let is_plausible = prefix.contains(':') && prefix.contains(char::is_numeric);
+            if is_plausible && let Some(address) = address::address(prefix) {
+                return Some((address, end));
+            }
+        }
+        None
     }
 
     /// Decodes an A-label or a defanged `://` at `start`, and returns it with its end offset.
@@ -128,60 +137,80 @@ impl<'t> Tokens<'t> {
         });
         let folded: String = folded.collect();
         let tokens = Tokens::new(&folded, true).map(|token| Token { range: range.clone(), ..token });
-        (self.at, self.pending) = (range.end, tokens.collect::<Vec<_>>().into_iter());
+        self.at = range.end;
+        self.pending = tokens.collect::<Vec<_>>().into_iter();
+
         let empty = || Token { text: String::new(), kind: TokenKind::Separator, range };
         Some(self.pending.next().unwrap_or_else(empty))
     }
-}
 
-impl Iterator for Tokens<'_> {
-    type Item = Token;
-
-    fn next(&mut self) -> Option<Token> {
-        if let Some(token) = self.pending.next() {
-            return Some(token);
-        }
+    /// Reads the word, run of white space or symbol at the current position. Its `first` character ends at `end`.
+    fn read_plain_token(&mut self, first: char, mut end: usize) -> Option<Token> {
         let start = self.at;
-        let mut characters = self.characters(self.at);
-        let (first, mut end) = characters.next()?;
-        if !self.is_decoded {
-            match (first.is_ascii_hexdigit() || first == ':').then(|| self.address(start)).flatten() {
-                Some((IpAddr::V4(address), end)) => return self.expand(&address.to_string(), start..end),
-                Some((address, end)) => {
-                    self.at = end;
-                    return Some(Token { text: address.to_string(), kind: TokenKind::Word, range: start..end });
-                }
-                None => {}
-            }
-            if let Some((decoded, end)) = self.encoded(start) {
-                return self.expand(&decoded, start..end);
-            }
-        }
+
+        // Words and white space run on. A symbol takes only its combining marks.
         let continues: fn(char) -> bool = match first {
             _ if is_word(first) => is_word,
             _ if is_space(first) => is_space,
             _ => is_combining_mark,
         };
         let mut text = String::from(first);
-        for (character, after) in characters.take_while(|(character, _)| continues(*character)) {
+        for (character, character_end) in self.characters(end).take_while(|(character, _)| continues(*character)) {
             text.push(character);
-            end = after;
+            end = character_end;
         }
         self.at = end;
-        let kind = match first {
-            _ if first.is_alphanumeric() => TokenKind::Word,
-            _ if text.bytes().all(|byte| b".-+_".contains(&byte)) => TokenKind::Joiner,
-            _ => TokenKind::Separator,
+
+        let kind = if first.is_alphanumeric() {
+            TokenKind::Word
+        } else if text.bytes().all(|byte| b".-+_".contains(&byte)) {
+            TokenKind::Joiner
+        } else {
+            TokenKind::Separator
         };
+
         if is_space(first) {
             text = " ".to_owned();
         } else if !text.is_ascii() && !self.is_decoded {
+            // Unicode normalisation can turn one token into several.
             return self.expand(&text, start..end);
         } else if let Some(scheme) = refang::scheme(&text) {
             text = scheme.to_owned();
         }
         text.make_ascii_lowercase();
         Some(Token { text, kind, range: start..end })
+    }
+}
+
+impl Iterator for Tokens<'_> {
+    type Item = Token;
+
+    /// Returns the next token. Addresses and encoded names are tried first, because they span several plain tokens.
+    fn next(&mut self) -> Option<Token> {
+        if let Some(token) = self.pending.next() {
+            return Some(token);
+        }
+
+        let start = self.at;
+        let (first, first_end) = self.characters(start).next()?;
+        if self.is_decoded {
+            return self.read_plain_token(first, first_end);
+        }
+
+        let may_start_address = first.is_ascii_hexdigit() || first == ':';
+        if may_start_address && let Some((address, end)) = self.address(start) {
+            // An IPv4 address in IPv6 notation must give the same tokens as its usual spelling.
+            if address.is_ipv4() {
+                return self.expand(&address.to_string(), start..end);
+            }
+            self.at = end;
+            return Some(Token { text: address.to_string(), kind: TokenKind::Word, range: start..end });
+        }
+
+        if let Some((decoded, end)) = self.encoded(start) {
+            return self.expand(&decoded, start..end);
+        }
+        self.read_plain_token(first, first_end)
     }
 }
 
@@ -199,7 +228,10 @@ fn first_character(text: &str) -> Option<(char, usize)> {
 
 fn percent_encoded(text: &str) -> Option<(char, usize)> {
     let byte = |[percent, high, low]: &[u8; 3]| {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16).filter(|_| *percent == b'%');
+        if *percent != b'%' {
+            return None;
+        }
+        let digit = |byte: &u8| char::from(*byte).to_digit(16);
         u8::try_from((digit(high)? << 4) | digit(low)?).ok()
     };
     let bytes: Vec<u8> = text.as_bytes().as_chunks::<3>().0.iter().take(4).map_while(byte).collect();

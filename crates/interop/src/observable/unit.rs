@@ -101,13 +101,9 @@ fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
 
 /// The observables of a value, without their parts, such as the host of a URL.
 pub(crate) fn stated(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
-    match second.map(|second| (second, split_pair(kind, value))) {
-        None => vec![of_kind(kind, value)],
-        Some((_, None)) => vec![Observable::read_value(value)],
-        Some((second, Some((one, two)))) => {
-            vec![of_kind(kind, one), of_kind(second, two), Observable::read_value(value)]
-        }
-    }
+    let Some(second_kind) = second else { return vec![of_kind(kind, value)] };
+    let Some((left, right)) = split_pair(kind, value) else { return vec![Observable::read_value(value)] };
+    vec![of_kind(kind, left), of_kind(second_kind, right), Observable::read_value(value)]
 }
 
 pub(super) fn typed(type_name: &str, value: &str) -> Observable {

@@ -89,5 +89,8 @@ fn escape_at_end(text: &str) -> Option<(usize, u8)> {
     let start = text.len().checked_sub(3)?;
     let digits = text.get(start..)?.strip_prefix('%')?;
     let is_hex = digits.bytes().all(|c| c.is_ascii_hexdigit());
-    is_hex.then(|| u8::from_str_radix(digits, 16).ok()).flatten().map(|byte| (start, byte))
+    if !is_hex {
+        return None;
+    }
+    Some((start, u8::from_str_radix(digits, 16).ok()?))
 }

@@ -45,6 +45,7 @@ fn of_yara(source: &str) -> Vec<(PassageKind, &str)> {
     let header = source.lines().map(str::trim_start).find(is_header).and_then(|line| line.split('{').next());
     let tags = header.and_then(|header| header.split_once(':')).map(|(_, tags)| tags).unwrap_or_default();
     let mut found: Vec<_> = tags.split_whitespace().map(|tag| (PassageKind::Tag, tag)).collect();
+
     let mut rest = source.split_once("meta:").map(|(_, rest)| rest).unwrap_or_default();
     while let Some((key, value, after)) = yara_field(rest) {
         match place_of_yara_field(&key.to_ascii_lowercase()) {
@@ -60,14 +61,18 @@ fn of_yara(source: &str) -> Vec<(PassageKind, &str)> {
 /// The key and value of the next field of `meta`, and what follows it. `None` at the end of the section.
 fn yara_field(text: &str) -> Option<(&str, &str, &str)> {
     let mut text = text.trim_start();
+
+    // Skip comments.
     while let Some(end) = [("//", "\n"), ("/*", "*/")].iter().find_map(|it| text.starts_with(it.0).then_some(it.1)) {
         text = text.split_once(end)?.1.trim_start();
     }
+
     let (key, rest) = text.split_at_checked(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')?)?;
     let rest = rest.trim_start().strip_prefix('=')?.trim_start();
     let Some(quoted) = rest.strip_prefix('"') else {
         return rest.split_once(char::is_whitespace).map(|(value, after)| (key, value, after));
     };
+
     let mut is_escaped = false;
     let (value, after) = quoted.split_once(|c: char| {
         let is_end = c == '"' && !is_escaped;
