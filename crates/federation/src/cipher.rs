@@ -55,11 +55,13 @@ pub(crate) struct EncryptingWriter<W> {
 impl<W: Write> EncryptingWriter<W> {
     pub(crate) fn start(mut out: W, to: &ReceiverKey, len: u64) -> io::Result<Self> {
         let padded = padme(len).filter(|padded| *padded <= FILE_BYTES_MAX).ok_or(io::ErrorKind::FileTooLarge)?;
+
         let key = random_secret::<32>().map_err(io::Error::other)?;
         let fingerprint = to.fingerprint();
         let stanza =
             hpke_seal(&to.key, &context(&fingerprint, padded), &[], key.as_slice()).map_err(io::Error::other)?;
         out.write_all(&[MAGIC.as_slice(), &fingerprint.0, &padded.to_be_bytes(), &stanza].concat())?;
+
         let segments = FileCipher::new(key.as_slice(), padded).ok_or_else(cipher_failed)?;
         Ok(Self { out, segments, segment: Vec::new() })
     }
@@ -77,6 +79,7 @@ impl<W: Write> Write for EncryptingWriter<W> {
         let room = self.segments.next_len() - self.segment.len();
         let (taken, _) = bytes.split_at(room.min(bytes.len()));
         self.segment.extend_from_slice(taken);
+
         if room > 0 && taken.len() == room {
             let nonce = self.segments.next_nonce();
             let sealed = self.segments.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut self.segment);
@@ -84,6 +87,7 @@ impl<W: Write> Write for EncryptingWriter<W> {
             self.out.write_all(&self.segment)?;
             self.segment.clear();
         }
+
         Ok(taken.len())
     }
 
@@ -114,12 +118,15 @@ impl<R: Read> DecryptingReader<R> {
         if array::<4>(&mut file)? != MAGIC {
             return Err(ForeignFileError::Format.into());
         }
+
         let fingerprint = Fingerprint(array(&mut file)?);
         if fingerprint != key.public().fingerprint() {
             return Err(ForeignFileError::Key(fingerprint).into());
         }
+
         let padded = u64::from_be_bytes(array(&mut file)?);
         FileError::at_most("bytes", padded, FILE_BYTES_MAX)?;
+
         let stanza = array::<STANZA_BYTES>(&mut file)?;
         let secret =
             hpke_open(&key.pair, &context(&fingerprint, padded), &[], &stanza).map_err(|_| DamagedFileError::Header)?;
@@ -132,14 +139,17 @@ impl<R: Read> DecryptingReader<R> {
         let len = self.segments.next_len();
         self.segment.resize(len + SEGMENT_TAG_BYTES, 0);
         self.file.read_exact(&mut self.segment)?;
+
         let nonce = self.segments.next_nonce();
         self.segments
             .key
             .open_in_place(nonce, Aad::empty(), &mut self.segment)
             .map_err(|_| DamagedFileError::Segment(number))?;
+
         if self.segments.left == 0 && self.file.read(&mut [0])? > 0 {
             return Err(DamagedFileError::Surplus.into());
         }
+
         self.unread = 0..len;
         Ok(())
     }

@@ -131,6 +131,7 @@ pub(crate) struct PartReader<R>(pub(crate) R);
 impl<R: Read> PartReader<R> {
     /// The next part, which has at most `max` bytes.
     pub(crate) fn bytes(&mut self, what: &'static str, max: usize) -> Result<Vec<u8>, FileError> {
+        // The first byte of a CBOR head says how many bytes of length follow it.
         let mut start = self.exactly(what, 1)?;
         let width = match start.first().map(|first| first ^ BYTE_STRING) {
             Some(0..24) => 0,
@@ -138,11 +139,15 @@ impl<R: Read> PartReader<R> {
             _ => return Err(DamagedFileError::Missing(what).into()),
         };
         start.extend(self.exactly(what, width)?);
+
         let (len, _) = codec::bytes_head(&start).ok_or(DamagedFileError::Missing(what))?;
         FileError::at_most(what, len, max as u64)?;
+
+        // Only the shortest encoding of the length is canonical.
         if head(len as usize) != start {
             return Err(DamagedFileError::Missing(what).into());
         }
+
         self.exactly(what, len as usize)
     }
 

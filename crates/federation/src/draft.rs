@@ -123,8 +123,10 @@ impl TransferDraft {
         view: Vec<u8>,
         origin: Option<LoggedLeaf>,
     ) -> Result<(), DraftError> {
-        (share.parents, share.origin_proof) = (None, None);
+        share.parents = None;
+        share.origin_proof = None;
         let share_bytes = share.to_bytes();
+
         let origin_len = origin.as_ref().map_or(0, |origin| origin.opening.share.len());
         if view.len() as u64 > OBJECT_BYTES_MAX
             || share_bytes.len() > SHARE_BYTES_MAX
@@ -135,13 +137,16 @@ impl TransferDraft {
         if !self.has_room_for(view.len()) {
             return Err(DraftError::Full);
         }
-        let item =
-            ObjectItem::new(&share, view_digest(&share_bytes, &view), origin.as_ref().map(LoggedLeaf::reference));
+
+        let digest = view_digest(&share_bytes, &view);
+        let item = ObjectItem::new(&share, digest, origin.as_ref().map(LoggedLeaf::reference));
+
         // One invalid share would make the receiver reject the whole file.
-        let is_sound = |bytes: &[u8]| PublishShare::from_bytes(bytes).is_ok_and(|share| item.describes(&share));
-        if !is_sound(&share_bytes) || origin.as_ref().is_some_and(|origin| !is_sound(&origin.opening.share)) {
-            return Err(DraftError::Share);
+        check_share(&share_bytes, &item)?;
+        if let Some(origin) = &origin {
+            check_share(&origin.opening.share, &item)?;
         }
+
         self.bytes += (view.len() + share_bytes.len() + origin_len + OBJECT_OVERHEAD_BYTES) as u64;
         self.origin_logs.extend(origin.as_ref().map(|origin| origin.log));
         self.items.push(TransferItem::Object(item));
@@ -183,10 +188,12 @@ impl TransferDraft {
     /// # Errors
     /// [`DraftError::Randomness`].
     pub fn close(self, header: &TransferHeader<'_>) -> Result<ClosedTransfer, DraftError> {
+        // A record has room for only so many items, so a file may need several.
         let mut audits = Vec::new();
         for items in batches(self.items) {
             audits.push(TransferAudit { seed: Blinding::new(random_bytes()?), items });
         }
+
         let manifest = Manifest {
             consortium: header.roster.consortium(),
             roster: header.roster.version(),
@@ -194,11 +201,13 @@ impl TransferDraft {
             records: audits,
             repeated: self.repeated,
             fills: header.fills,
-            blind_withdrawals: (!self.blind_withdrawals.is_empty()).then_some(self.blind_withdrawals),
-            suspensions: (!self.suspensions.is_empty()).then_some(self.suspensions),
+            blind_withdrawals: none_if_empty(self.blind_withdrawals),
+            suspensions: none_if_empty(self.suspensions),
         };
-        let bytes = codec::encode(&manifest);
-        let digest = manifest_digest(&bytes);
+        let manifest_bytes = codec::encode(&manifest);
+        let digest = manifest_digest(&manifest_bytes);
+
+        // Every record commits to the whole manifest, and to the Merkle root of its own items.
         let mut records = Vec::new();
         for (part, audit) in (0..).zip(&manifest.records) {
             let share = TransferShare {
@@ -215,27 +224,42 @@ impl TransferDraft {
             };
             records.push(EncodedTransferRecord { share: share.to_bytes(), audit: audit.to_bytes() });
         }
+
         let Self { rosters, objects, origin_logs, .. } = self;
-        Ok(ClosedTransfer { to: header.to.clone(), manifest: bytes, records, rosters, objects, origin_logs })
+        Ok(ClosedTransfer { to: header.to.clone(), manifest: manifest_bytes, records, rosters, objects, origin_logs })
     }
+}
+
+/// Checks that `encoded` is a valid share of the object version that `item` names.
+fn check_share(encoded: &[u8], item: &ObjectItem) -> Result<(), DraftError> {
+    match PublishShare::from_bytes(encoded) {
+        Ok(share) if item.describes(&share) => Ok(()),
+        _ => Err(DraftError::Share),
+    }
+}
+
+fn none_if_empty<T>(list: Vec<T>) -> Option<Vec<T>> {
+    if list.is_empty() { None } else { Some(list) }
 }
 
 /// Splits items into batches that fit a record's limits on count and size.
 fn batches(items: Vec<TransferItem>) -> Vec<Vec<TransferItem>> {
-    let mut full = Vec::new();
-    let mut open = Vec::new();
+    let mut finished = Vec::new();
+    let mut current = Vec::new();
     let mut bytes = 0;
+
     for item in items {
         let len = codec::encode(&item).len();
-        if open.len() == RECORD_ITEMS_MAX || bytes + len + AUDIT_OVERHEAD_BYTES > AUDIT_BYTES_MAX {
-            full.push(std::mem::take(&mut open));
+        if current.len() == RECORD_ITEMS_MAX || bytes + len + AUDIT_OVERHEAD_BYTES > AUDIT_BYTES_MAX {
+            finished.push(std::mem::take(&mut current));
             bytes = 0;
         }
-        open.push(item);
+        current.push(item);
         bytes += len;
     }
-    full.push(open);
-    full
+
+    finished.push(current);
+    finished
 }
 
 /// A Transfer record, to be logged as a PRIVATE leaf with a random binding.
@@ -285,21 +309,24 @@ impl ClosedTransfer {
     /// # Errors
     /// A record or log is missing, a checkpoint does not cover a leaf, or `out` fails.
     pub fn write(&self, records: &[LoggedLeaf], logs: &[LogState<'_>], out: impl Write) -> Result<(), DraftError> {
-        let (proofs, fronts) = self.prove(records, logs)?;
+        let (proofs, preambles) = self.prove(records, logs)?;
+
+        // The header states the length, so measure the parts before writing them.
         let mut len = 0;
-        self.each_part(&proofs, &fronts, |part| {
+        self.each_part(&proofs, &preambles, |part| {
             len += part_len(part);
             Ok(())
         })?;
+
         let mut out = EncryptingWriter::start(out, &self.to, len)?;
-        self.each_part(&proofs, &fronts, |part| write_part(&mut out, part))?;
+        self.each_part(&proofs, &preambles, |part| write_part(&mut out, part))?;
         Ok(out.finish()?)
     }
 
     fn each_part(
         &self,
         proofs: &[u8],
-        fronts: &[Vec<u8>],
+        preambles: &[Vec<u8>],
         mut visit: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         visit(&self.manifest)?;
@@ -307,8 +334,8 @@ impl ClosedTransfer {
         for roster in &self.rosters {
             visit(&codec::encode(roster.signed()))?;
         }
-        for (front, object) in fronts.iter().zip(&self.objects) {
-            visit(front)?;
+        for (preamble, object) in preambles.iter().zip(&self.objects) {
+            visit(preamble)?;
             visit(&object.view)?;
         }
         Ok(())
@@ -316,36 +343,61 @@ impl ClosedTransfer {
 
     /// Encodes the proofs and each view's `ObjectPreamble`.
     fn prove(&self, records: &[LoggedLeaf], logs: &[LogState<'_>]) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
-        if !records.iter().map(|logged| &logged.opening.share).eq(self.records.iter().map(|record| &record.share)) {
+        let logged_shares = records.iter().map(|logged| &logged.opening.share);
+        let expected_shares = self.records.iter().map(|record| &record.share);
+        if !logged_shares.eq(expected_shares) {
             return Err(DraftError::Records);
         }
-        let is_shown = |log: &LogId| self.origin_logs.contains(log) || records.iter().any(|record| record.log == *log);
+
+        // The receiver gets checkpoints only of the logs that have a leaf in this file.
         let mut trees = BTreeMap::new();
-        for state in logs.iter().filter(|state| is_shown(&state.log)) {
-            trees.insert(state.log, (state, SignedCheckpoint::claims(&state.note)?.0.size));
+        for state in logs {
+            if self.origin_logs.contains(&state.log) || records.iter().any(|record| record.log == state.log) {
+                let (checkpoint, _) = SignedCheckpoint::claims(&state.note)?;
+                trees.insert(state.log, (state, checkpoint.size));
+            }
         }
-        let include = |logged: &LoggedLeaf| -> Result<LeafWithProof, DraftError> {
-            let (state, size) = trees.get(&logged.log).ok_or(DraftError::Log(logged.log))?;
-            Ok(LeafWithProof { logged: logged.clone(), path: prove_inclusion(state.nodes, logged.index, *size)? })
-        };
-        let proofs = FileProofs {
-            logs: trees.values().map(|(state, size)| log_proof(state, *size)).collect::<Result<_, _>>()?,
-            records: records.iter().map(include).collect::<Result<_, _>>()?,
-        };
-        let mut fronts = Vec::with_capacity(self.objects.len());
-        for DraftObject { share, origin, .. } in &self.objects {
-            let origin = origin.as_ref().map(include).transpose()?;
-            fronts.push(codec::encode(&ObjectPreamble { share: share.clone(), origin }));
+
+        let mut proofs = FileProofs { logs: Vec::new(), records: Vec::new() };
+        for (state, size) in trees.values() {
+            proofs.logs.push(log_proof(state, *size)?);
         }
-        Ok((codec::encode(&proofs), fronts))
+        for record in records {
+            proofs.records.push(prove_leaf(record, &trees)?);
+        }
+
+        // A forwarded object also carries the proof that its origin logged it.
+        let mut preambles = Vec::with_capacity(self.objects.len());
+        for object in &self.objects {
+            let origin = match &object.origin {
+                Some(leaf) => Some(prove_leaf(leaf, &trees)?),
+                None => None,
+            };
+            preambles.push(codec::encode(&ObjectPreamble { share: object.share.clone(), origin }));
+        }
+
+        Ok((codec::encode(&proofs), preambles))
     }
 }
 
-fn log_proof(state: &LogState<'_>, now: TreeSize) -> Result<LogProof, ProveError> {
-    let sizes = state.earlier.iter().rev().filter(|size| size.0 > 0 && **size < now).take(LOG_EARLIER_MAX);
+/// Proves that a leaf is in its log. `trees` has each log with the size of its checkpoint.
+fn prove_leaf(
+    logged: &LoggedLeaf,
+    trees: &BTreeMap<LogId, (&LogState<'_>, TreeSize)>,
+) -> Result<LeafWithProof, DraftError> {
+    let (state, size) = trees.get(&logged.log).ok_or(DraftError::Log(logged.log))?;
+    let path = prove_inclusion(state.nodes, logged.index, *size)?;
+    Ok(LeafWithProof { logged: logged.clone(), path })
+}
+
+fn log_proof(state: &LogState<'_>, current_size: TreeSize) -> Result<LogProof, ProveError> {
+    let sizes = state.earlier.iter().rev().filter(|size| size.0 > 0 && **size < current_size).take(LOG_EARLIER_MAX);
     let mut earlier = Vec::new();
     for size in sizes {
-        earlier.push(EarlierSizeProof { size: *size, hashes: prove_explicit_consistency(state.nodes, *size, now)? });
+        earlier.push(EarlierSizeProof {
+            size: *size,
+            hashes: prove_explicit_consistency(state.nodes, *size, current_size)?,
+        });
     }
     Ok(LogProof { log: state.log, note: state.note.clone(), earlier })
 }

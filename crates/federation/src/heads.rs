@@ -67,28 +67,37 @@ impl PartnerLogHeads {
         let tree = &signed.checkpoint.checkpoint;
         let log = signed.log.id;
         let new = PartnerLogHead { log, size: tree.size, root: tree.root, time: signed.checkpoint.timestamp };
+
+        // Collect the roots that this checkpoint commits to: its own, and one for each proven earlier size.
         let mut roots = vec![(new.size, new.root)];
         for proof in earlier {
             match explicit_consistency_roots(proof.size, new.size, &proof.hashes) {
-                Ok((old, root)) if root == new.root => roots.push((proof.size, old)),
+                Ok((earlier_root, root)) if root == new.root => roots.push((proof.size, earlier_root)),
                 _ => return Err(DamagedFileError::Consistency(log).into()),
             }
         }
+
+        // The first checkpoint of a log has nothing to be compared with.
         let Some(known) = self.0.iter_mut().find(|head| head.log == log) else {
             self.0.push(new);
             return Ok(());
         };
+
         // Checked first: a thief of retired keys must not be able to stop the import.
         let has_retired_keys = !LogKeyPeriod::may_extend(&signed.log.keys, known.time, new.time);
         if has_retired_keys && new.size > known.size {
             return Err(DamagedFileError::RetiredKeys(log).into());
         }
-        if roots.iter().any(|(size, root)| *size == known.size && *root != known.root) {
-            return Err(match has_retired_keys {
-                true => DamagedFileError::RetiredKeys(log).into(),
-                false => FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size },
-            });
+
+        // A second root for the size that we know proves a fork, if current keys signed it.
+        let contradicts_known = roots.iter().any(|(size, root)| *size == known.size && *root != known.root);
+        if contradicts_known {
+            if has_retired_keys {
+                return Err(DamagedFileError::RetiredKeys(log).into());
+            }
+            return Err(FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size });
         }
+
         if (new.size, new.time) > (known.size, known.time) {
             *known = new;
         }

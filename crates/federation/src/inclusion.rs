@@ -65,6 +65,7 @@ impl<'r> PartnerCheckpoint<'r> {
         let (hub, log) = roster.log(log).ok_or(ProofError::UnknownLog(*log))?;
         let (_, time) = SignedCheckpoint::claims(note)?;
         let keys = log.keys_at(time).ok_or(ProofError::UnknownKeys(log.id))?;
+
         let origin = Origin::parse(&log.origin).map_err(NoteError::from)?;
         let checkpoint = SignedCheckpoint::open(note, &origin, keys, verifier).map_err(|error| match error {
             NoteError::MissingLine => ProofError::UnknownKeys(log.id),

@@ -54,10 +54,12 @@ impl ReceiverKey {
         if text.len() > KEY_FILE_BYTES_MAX {
             return Err(KeyFileError::TooLarge);
         }
+
         let mut words = text.trim_start_matches('\u{feff}').split_whitespace();
         if words.next() != Some(FIRST_LINE) {
             return Err(KeyFileError::Line(FIRST_LINE));
         }
+
         let consortium = value(&mut words, "consortium", |words| words.next()?.parse().ok())?;
         let hub = value(&mut words, "hub", |words| words.next()?.parse().ok())?;
         let key = value(&mut words, "key", |words| {
@@ -73,7 +75,10 @@ fn value<'t, T>(
     name: &'static str,
     parse: impl FnOnce(&mut SplitWhitespace<'t>) -> Option<T>,
 ) -> Result<T, KeyFileError> {
-    words.next().filter(|word| *word == name).and_then(|_| parse(words)).ok_or(KeyFileError::Line(name))
+    if words.next() != Some(name) {
+        return Err(KeyFileError::Line(name));
+    }
+    parse(words).ok_or(KeyFileError::Line(name))
 }
 
 /// A receiver with its private key. The caller makes and stores the pair.

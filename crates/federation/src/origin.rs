@@ -117,35 +117,42 @@ impl OriginProof {
     }
 }
 
-/// Verifies an origin proof against an already verified checkpoint.
+/// Verifies that the leaf `included` is in the checkpoint `signed`, and names the object that `share` describes.
+/// The caller has verified the checkpoint's signatures.
 pub(crate) fn origin_of(
     share: &PublishShare,
     signed: &PartnerCheckpoint<'_>,
     included: &LeafWithProof,
     item: Option<&ProvenItem>,
 ) -> Result<VerifiedOrigin, OriginError> {
-    let opened = signed.share_of(included)?;
+    let logged_share = signed.share_of(included)?;
     let logged = &included.logged;
-    let (is_described, sent_to, imported_from) = match (item, logged.leaf.kind) {
+
+    let mut sent_to = None;
+    let mut imported_from = None;
+    let names_object = match (item, logged.leaf.kind) {
+        // The sender forwarded the object, and shows the origin's PUBLISH record.
         (None, LeafKind::Publish | LeafKind::Private) => {
-            let published = PublishShare::from_bytes(opened)?;
-            let imported_from = OriginProof::of_share(&published)?.map(|proof| proof.consortium);
-            (ObjectItem::new(&published, [0; 32], None).describes(share), None, imported_from)
+            let published = PublishShare::from_bytes(logged_share)?;
+            imported_from = OriginProof::of_share(&published)?.map(|proof| proof.consortium);
+            // `describes` does not compare the digest of the view.
+            ObjectItem::new(&published, [0; 32], None).describes(share)
         }
+        // The sender is the origin, and shows an item of its Transfer record.
         (Some(item), LeafKind::Private) => {
-            let record = TransferShare::decode(opened)?;
+            let record = TransferShare::decode(logged_share)?;
+            sent_to = Some(record.receiver);
             match item.verify(&record)? {
-                TransferItem::Object(own) if own.origin.is_none() => {
-                    (own.describes(share), Some(record.receiver), None)
-                }
+                TransferItem::Object(object) if object.origin.is_none() => object.describes(share),
                 _ => return Err(OriginError::NoOrigin),
             }
         }
         _ => return Err(OriginError::NoOrigin),
     };
-    if !is_described {
+    if !names_object {
         return Err(OriginError::OtherObject);
     }
+
     Ok(VerifiedOrigin {
         consortium: signed.consortium,
         hub: signed.hub.id,

@@ -120,8 +120,10 @@ impl Partner {
             Some(TransferDenial::Ended)
         } else if marking.tlp > ceiling {
             Some(TransferDenial::AboveCeiling { tlp: marking.tlp, ceiling })
+        } else if self.link == PartnerLinkKind::Bridge && names_members {
+            Some(TransferDenial::NamesMembers)
         } else {
-            (self.link == PartnerLinkKind::Bridge && names_members).then_some(TransferDenial::NamesMembers)
+            None
         }
     }
 }
@@ -246,6 +248,7 @@ impl Partners {
         if partners.len() > PARTNERS_MAX {
             return Err(PartnersError::TooMany(partners.len()));
         }
+
         let mut consortia = BTreeSet::new();
         for Partner { name, consortium, link, ceiling, .. } in &partners {
             if !is_role(name) {
@@ -258,6 +261,7 @@ impl Partners {
                 return Err(PartnersError::Twice(*consortium));
             }
         }
+
         if partners.is_sorted_by(|a, b| a.name < b.name) { Ok(Self(partners)) } else { Err(PartnersError::Order) }
     }
 }

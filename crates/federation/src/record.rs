@@ -201,15 +201,19 @@ impl TransferAudit {
         if self.items.len() > RECORD_ITEMS_MAX {
             return Err(RecordError::Items(self.items.len()));
         }
+
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.seed.as_bytes());
-        let salted = |number: u64| {
+        let mut salted = Vec::with_capacity(TREE_LEAVES as usize);
+        for number in 0..TREE_LEAVES {
             let mac = hmac::sign(&key, &domain::TRANSFER_ITEM.message(&[&number.to_be_bytes()]));
             let salt: [u8; 32] = mac.as_ref().try_into().expect("SHA-256 has 32 bytes of output");
-            (salt, item_hash(&salt, self.items.get(number as usize)))
-        };
-        let salted: Vec<([u8; 32], NodeHash)> = (0..TREE_LEAVES).map(salted).collect();
+            salted.push((salt, item_hash(&salt, self.items.get(number as usize))));
+        }
+
+        // Sorted by hash, a leaf's index does not reveal how many items precede it.
         let mut sorted: Vec<NodeHash> = salted.iter().map(|(_, hash)| *hash).collect();
         sorted.sort_unstable();
+
         let place = |hash: NodeHash| LeafIndex(sorted.partition_point(|other| *other < hash) as u64);
         let places = salted.into_iter().take(self.items.len()).map(|(salt, hash)| (salt, place(hash))).collect();
         Ok(ItemTree { tree: sorted.into_iter().collect(), places })

@@ -21,18 +21,20 @@ impl CachingVerifier {
     /// Keys and signatures have a fixed length per algorithm, so their concatenation is unambiguous.
     fn once(&self, algorithm: u8, [key, signature, message]: [&[u8]; 3], verify: impl FnOnce() -> bool) -> bool {
         let digest = sha256(&[&[algorithm], key, signature, message]);
-        let valid = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if valid().contains(&digest) {
+        let cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache().contains(&digest) {
             return true;
         }
+
         if !verify() {
             return false;
         }
-        let mut valid = valid();
-        if valid.len() >= REMEMBERED_MAX {
-            valid.clear();
+
+        let mut cache = cache();
+        if cache.len() >= REMEMBERED_MAX {
+            cache.clear();
         }
-        valid.insert(digest);
+        cache.insert(digest);
         true
     }
 }

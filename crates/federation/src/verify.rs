@@ -137,32 +137,41 @@ impl std::fmt::Debug for TransferredObject {
 ///
 /// # Errors
 /// The first failed check of section 18.8 of the specification.
-pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &ImportContext<'_>) -> Result<Transfer, FileError> {
-    verify_plaintext(DecryptingReader::open(file, key)?, &key.receiver, known)
+pub fn verify(file: impl Read, key: &ReceiverKeyPair, context: &ImportContext<'_>) -> Result<Transfer, FileError> {
+    verify_plaintext(DecryptingReader::open(file, key)?, &key.receiver, context)
 }
 
-/// Like [`verify`], for plaintext already read through [`DecryptingReader`].
+/// Verifies the decrypted content of a transfer file against its sender's log. Returns nothing of it unless all of
+/// it is valid.
 pub fn verify_plaintext(
     plaintext: impl Read,
     receiver: &ReceivingHub,
-    known: &ImportContext<'_>,
+    context: &ImportContext<'_>,
 ) -> Result<Transfer, FileError> {
     let mut parts = PartReader(plaintext);
-    let (manifest, digest) = read_manifest(&mut parts, known.partner)?;
+    let (manifest, digest) = read_manifest(&mut parts, context.partner)?;
     let proofs: FileProofs = parts.item("the list of proofs", PROOFS_BYTES_MAX)?;
     check_counts(&manifest, &proofs)?;
-    let (chain, chain_changed) = read_rosters(&mut parts, &manifest, known)?;
+
+    // The file may bring the roster versions whose keys are needed to verify it.
+    let (chain, chain_changed) = read_rosters(&mut parts, &manifest, context)?;
     let roster = chain.effective();
     let missing_roster = (manifest.roster > roster.version()).then_some(manifest.roster);
-    let logs = FileCheckpoints::open(&proofs, &roster, missing_roster, known.verifier)?;
-    let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &logs)?;
-    check_ends(sender, &share, receiver, &chain, known.partner)?;
-    let mut heads = known.heads.clone();
+
+    // The sender must have logged exactly this manifest, for this receiver.
+    let checkpoints = FileCheckpoints::open(&proofs, &roster, missing_roster, context.verifier)?;
+    let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &checkpoints)?;
+    check_ends(sender, &share, receiver, &chain, context.partner)?;
+
+    // Detect forks: each checkpoint must agree with the one from earlier files.
+    let mut heads = context.heads.clone();
     for proof in &proofs.logs {
-        heads.advance(&logs.of(&proof.log)?.0, &proof.earlier)?;
+        let (checkpoint, _) = checkpoints.of(&proof.log)?;
+        heads.advance(checkpoint, &proof.earlier)?;
     }
 
-    let has_expired = roster.validity(known.now) == RosterValidity::Expired;
+    // The objects follow in the order in which the records list them.
+    let has_expired = roster.validity(context.now) == RosterValidity::Expired;
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
@@ -170,13 +179,15 @@ pub fn verify_plaintext(
             match &proven.item {
                 TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
                 TransferItem::Object(item) => {
-                    let object = read_object(&mut parts, item, (record, &proven), &logs)?;
-                    objects.push(TransferredObject { barred: barred(&object, has_expired, known), ..object });
+                    let mut object = read_object(&mut parts, item, record, &proven, &checkpoints)?;
+                    object.barred = barred(&object, has_expired, context);
+                    objects.push(object);
                 }
             }
         }
     }
     parts.end()?;
+
     Ok(Transfer {
         sender: SendingHub { hub: sender.id, country: sender.country, domain: sender.domain.clone() },
         number: share.number,
@@ -225,39 +236,49 @@ fn check_counts(manifest: &Manifest, proofs: &FileProofs) -> Result<(), FileErro
 fn read_rosters(
     parts: &mut PartReader<impl Read>,
     manifest: &Manifest,
-    known: &ImportContext<'_>,
+    context: &ImportContext<'_>,
 ) -> Result<(RosterChain, bool), FileError> {
-    let mut chain = known.chain.cloned();
+    let mut chain = context.chain.cloned();
     let mut changed = false;
     for digest in &manifest.rosters {
         let signed: SignedRoster = parts.item("a roster version", ROSTER_FRAME_BYTES_MAX)?;
         if roster_digest(&signed.body) != *digest {
             return Err(DamagedFileError::NotLogged("a roster version").into());
         }
-        changed |= accept_roster(&mut chain, &signed, known)?;
+        changed |= accept_roster(&mut chain, &signed, context)?;
     }
+
     Ok((chain.ok_or(FileError::MissingRoster(RosterVersion(0)))?, changed))
 }
 
-/// Skips a version whose predecessors were in a lost file, because the rest of this file may not need it.
+/// Adds a roster version to the partner's chain, or founds the chain with it. Returns whether the chain changed.
 fn accept_roster(
     chain: &mut Option<RosterChain>,
     signed: &SignedRoster,
-    known: &ImportContext<'_>,
+    context: &ImportContext<'_>,
 ) -> Result<bool, FileError> {
-    let accepted = match chain {
+    let result = match chain {
         Some(chain) => {
-            chain.accept(signed, known.now, known.verifier).map(|accepted| !matches!(accepted, RosterAcceptance::Known))
+            let acceptance = chain.accept(signed, context.now, context.verifier);
+            acceptance.map(|acceptance| !matches!(acceptance, RosterAcceptance::Known))
         }
-        None => RosterChain::found(&known.partner.consortium, signed, known.verifier).map(|founded| {
-            *chain = Some(founded);
-            true
-        }),
+        None => match RosterChain::found(&context.partner.consortium, signed, context.verifier) {
+            Ok(new_chain) => {
+                *chain = Some(new_chain);
+                Ok(true)
+            }
+            Err(error) => Err(error),
+        },
     };
-    match accepted {
+
+    match result {
         Ok(changed) => Ok(changed),
+
+        // The predecessors were in a lost file. Skip this version, as the rest of this file may not need it.
         Err(RosterError::Version { expected, found }) if found > expected => Ok(false),
         Err(RosterError::Predecessor) => Ok(false),
+
+        // A wrong clock does not make the file damaged: it can be retried later.
         Err(RosterError::FromTheFuture { .. }) => {
             let body = codec::decode::<RosterBody>(&signed.body, ROSTER_BYTES_MAX);
             Err(FileError::EarlyRoster(body.map(|body| body.version).unwrap_or_default()))
@@ -282,6 +303,7 @@ impl<'r> FileCheckpoints<'r> {
                 Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
                 _ => DamagedFileError::Proof(error).into(),
             })?;
+
             let note = Arc::from(signed.note());
             if logs.insert(proof.log, (signed, note)).is_some() {
                 return Err(DamagedFileError::Consistency(proof.log).into());
@@ -300,18 +322,22 @@ fn check_records<'r>(
     proofs: &FileProofs,
     manifest: &Manifest,
     digest: &[u8; 32],
-    logs: &FileCheckpoints<'r>,
+    checkpoints: &FileCheckpoints<'r>,
 ) -> Result<(&'r HubEntry, TransferShare, Vec<ItemTree>), DamagedFileError> {
-    let first = proofs.records.first().ok_or(DamagedFileError::Missing("the Transfer record"))?;
-    let (signed, _) = logs.of(&first.logged.log)?;
-    let first = TransferShare::decode(signed.share_of(first)?)?;
+    // The first record says which manifest was logged, and in how many parts.
+    let first_record = proofs.records.first().ok_or(DamagedFileError::Missing("the Transfer record"))?;
+    let (checkpoint, _) = checkpoints.of(&first_record.logged.log)?;
+    let first = TransferShare::decode(checkpoint.share_of(first_record)?)?;
+
     let parts = first.parts as usize;
     if first.manifest != *digest || parts != manifest.records.len() || parts != proofs.records.len() {
         return Err(DamagedFileError::NotLogged("the manifest"));
     }
+
+    // Every record must equal the first, except for its part number and the root of its items.
     let mut trees = Vec::with_capacity(parts);
     for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
-        let share = TransferShare::decode(signed.share_of(record)?)?;
+        let share = TransferShare::decode(checkpoint.share_of(record)?)?;
         let tree = audit.tree()?;
         let expected = TransferShare { part, root: tree.root(), ..first.clone() };
         if record.logged.leaf.kind != LeafKind::Private || share != expected {
@@ -319,7 +345,8 @@ fn check_records<'r>(
         }
         trees.push(tree);
     }
-    Ok((signed.hub, first, trees))
+
+    Ok((checkpoint.hub, first, trees))
 }
 
 /// Checks that the file is for us, and that both rosters and the sender agree about the link.
@@ -336,9 +363,12 @@ fn check_ends(
     if share.link != partner.link {
         return Err(ForeignFileError::Link(share.link));
     }
+
+    // A suspended sender passes, because its withdrawals still apply.
     let is_member = matches!(sender.status, HubStatus::Active | HubStatus::Suspended)
         && !chain.taken_out_by_twins().contains(&sender.id);
     let is_named = partner.sender.is_none_or(|named| named == sender.id);
+
     if is_member && is_named && PartnerLinkKind::of(sender) == share.link {
         Ok(())
     } else {
@@ -346,37 +376,56 @@ fn check_ends(
     }
 }
 
+/// Reads the next object, and verifies that it is the one that the sender logged as `item`, and who its origin is.
 fn read_object(
     parts: &mut PartReader<impl Read>,
     item: &ObjectItem,
-    (record, proven): (&LeafWithProof, &ProvenItem),
-    logs: &FileCheckpoints<'_>,
+    record: &LeafWithProof,
+    proven: &ProvenItem,
+    checkpoints: &FileCheckpoints<'_>,
 ) -> Result<TransferredObject, FileError> {
-    let front: ObjectPreamble = parts.item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
+    let preamble: ObjectPreamble = parts.item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
     let view = parts.bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
-    let is_logged = view_digest(&front.share, &view) == item.view
-        && front.origin.as_ref().map(|origin| origin.logged.reference()) == item.origin;
-    let is_bare = |share: &PublishShare| share.parents.is_none() && share.origin_proof.is_none();
-    let share = PublishShare::from_bytes(&front.share).ok();
-    let share = share.filter(|share| is_logged && item.describes(share) && is_bare(share));
-    let share = share.ok_or(DamagedFileError::Object(item.uuid))?;
-    let (included, proven) = match front.origin {
+
+    // Content, metadata and origin must all be those of the logged item.
+    let share = PublishShare::from_bytes(&preamble.share).map_err(|_| DamagedFileError::Object(item.uuid))?;
+    let origin_leaf = preamble.origin.as_ref().map(|origin| origin.logged.reference());
+    let is_logged = view_digest(&preamble.share, &view) == item.view && origin_leaf == item.origin;
+    let claims_ancestry = share.parents.is_some() || share.origin_proof.is_some();
+    if !is_logged || !item.describes(&share) || claims_ancestry {
+        return Err(DamagedFileError::Object(item.uuid).into());
+    }
+
+    // A forwarded object brings its origin's leaf. For the sender's own, the Transfer record is the evidence.
+    let (included, origin_item) = match preamble.origin {
         Some(origin) => (origin, None),
         None => (record.clone(), Some(proven.clone())),
     };
     let origin_len = included.logged.opening.share.len() as u64;
     FileError::at_most("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
-    let (signed, note) = logs.of(&included.logged.log)?;
-    let origin = origin_of(&share, signed, &included, proven.as_ref())
+
+    let (checkpoint, note) = checkpoints.of(&included.logged.log)?;
+    let origin = origin_of(&share, checkpoint, &included, origin_item.as_ref())
         .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
-    let record = record.logged.reference();
-    Ok(TransferredObject { share, view, origin, record, barred: None, included, note: Arc::clone(note), item: proven })
+
+    Ok(TransferredObject {
+        share,
+        view,
+        origin,
+        record: record.logged.reference(),
+        barred: None,
+        included,
+        note: Arc::clone(note),
+        item: origin_item,
+    })
 }
 
-fn barred(object: &TransferredObject, roster_has_expired: bool, known: &ImportContext<'_>) -> Option<TransferDenial> {
-    let is_second_hop = known.partner.link == PartnerLinkKind::Bridge && object.origin.imported_from.is_some();
-    let by_agreement = known.partner.bars(&object.share.marking, known.now);
-    by_agreement
-        .or(is_second_hop.then_some(TransferDenial::SecondHop))
-        .or(roster_has_expired.then_some(TransferDenial::RosterExpired))
+fn barred(object: &TransferredObject, roster_has_expired: bool, context: &ImportContext<'_>) -> Option<TransferDenial> {
+    if let Some(denial) = context.partner.bars(&object.share.marking, context.now) {
+        return Some(denial);
+    }
+    if context.partner.link == PartnerLinkKind::Bridge && object.origin.imported_from.is_some() {
+        return Some(TransferDenial::SecondHop);
+    }
+    roster_has_expired.then_some(TransferDenial::RosterExpired)
 }
