@@ -9,15 +9,16 @@ use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, Marki
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectRoot};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
-use cresset_provenance::objects::{ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::open::{ErasedValues, OpenedView};
+use super::decrypted::{ErasedValues, OpenedView};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::{ownership, superseded};
@@ -32,6 +33,17 @@ const CLASSES_MAX: usize = 1 << 12;
 /// The object's owner is sent only the code `policy`, and so learns nothing of the erasure.
 const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
 
+/// Another hub's view, with the final decision on it.
+struct DecidedView {
+    view: VerifiedView,
+    object: NewObject,
+    opening: Opening,
+    decision: AdmissionDecision,
+    /// Whether this version is stored already, and hidden because a later one supersedes it.
+    is_hidden: bool,
+}
+
+/// What becomes of a view. The text explains the reason to this hub's operators.
 enum AdmissionDecision {
     Admit,
     Hold(NotAcceptedReason, String),
@@ -39,6 +51,7 @@ enum AdmissionDecision {
 }
 
 impl IngestBatch<'_> {
+    /// Admits a verified view, holds it for review or refuses it, and fills `reception` with what must be stored.
     pub(super) fn admit(
         &mut self,
         received: &ReceivedEnvelope,
@@ -46,108 +59,168 @@ impl IngestBatch<'_> {
         reception: &mut ProcessedLeaf,
     ) -> Result<IngestOutcome, ReceiveError> {
         let OpenedView { view, object, opening, format_fault, classified, erased } = opened;
+        let ingest = self.ingest;
+        let uuid = view.share().uuid;
         let mut object = object?;
-        let origin = object.record.origin;
-        object.record.stored = self.ingest.log.now();
-        if origin == self.ingest.me {
-            // This hub's own view, recovered from another hub. Policy already ran when it was published.
-            self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
-            origin::remember(self.ingest, view.share())?;
-            object.record.standing = ObjectStatus::Own;
-            reception.object = Some(object);
+        object.record.stored = ingest.log.now();
+
+        // This hub's own view, recovered from another hub. Policy already ran when it was published.
+        if object.record.origin == ingest.me {
+            self.restore_own_view(&view, object, reception)?;
             reception.opening = Some(opening);
             return Ok(IngestOutcome::Admitted);
         }
-        if let Some(words) = classified {
-            // Store only the rejection. Keep neither the envelope for relaying nor the decrypted commitment opening.
+
+        // Of classified content, store only the rejection: neither the envelope nor the decrypted commitment opening.
+        if let Some(mark) = classified {
             reception.destroyed = Some(received.digest());
-            let reason = (NotAcceptedReason::Classified, words);
-            return Ok(refuse(self.ingest, received, ReceiptOutcome::RefusedByPolicy, reason, reception));
+            return Ok(refuse(ingest, received, NotAcceptedReason::Classified, &mark, reception));
         }
-        let share = view.share();
-        if !self.uuids.insert(share.uuid) {
+
+        // The checks read the store, so another version of this object in the batch must be stored first.
+        if !self.uuids.insert(uuid) {
             self.settle()?;
-            self.uuids.insert(share.uuid);
+            self.uuids.insert(uuid);
         }
-        let decision = match contradiction(self.ingest, origin, &object.record.object, share.object_root)? {
-            Some((reason, words)) => AdmissionDecision::Hold(reason, words.to_owned()),
-            None => by_policy(self.ingest, origin, &received.leaf, &view),
-        };
-        let decision = match decision {
-            _ if erased == ErasedValues::Inseparable => {
-                AdmissionDecision::Refuse(NotAcceptedReason::Policy, HAS_ERASED_VALUE.to_owned())
-            }
-            AdmissionDecision::Admit => check(self.ingest, share, view.units().len() as u64, format_fault),
-            decision => decision,
-        };
-        let decision = match decision {
-            AdmissionDecision::Admit => match origin::check(self.ingest, &object.record, share)? {
+
+        let mut decision = check_content(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
+        if matches!(decision, AdmissionDecision::Admit) {
+            decision = match origin::check(ingest, &object.record, view.share())? {
                 OriginCheckOutcome::Verified => AdmissionDecision::Admit,
                 OriginCheckOutcome::Waits => return Ok(IngestOutcome::Postponed),
-                OriginCheckOutcome::Failed(words) => AdmissionDecision::Hold(NotAcceptedReason::Origin, words),
-            },
-            decision => decision,
-        };
-        let stored = self.ingest.store.objects.object(&object.record.object)?;
-        let is_outdated =
-            stored.as_ref().map_or(Ok(false), |record| superseded::is_hidden(&self.ingest.store, record))?;
-        let before = stored.map(|record| record.standing);
-        // The object may arrive again after a repair; a person's earlier decision still applies.
-        let decision = match (decision, before) {
-            (_, Some(ObjectStatus::Dropped)) => {
-                AdmissionDecision::Refuse(NotAcceptedReason::Policy, "a reviewer dropped it".to_owned())
-            }
-            (AdmissionDecision::Hold(reason, _), Some(ObjectStatus::Admitted)) if reason.remedy().is_none() => {
-                AdmissionDecision::Admit
-            }
-            (decision, _) => decision,
-        };
+                OriginCheckOutcome::Failed(fault) => AdmissionDecision::Hold(NotAcceptedReason::Origin, fault),
+            };
+        }
+
+        // The object may arrive again after a repair. What happened to it before still applies.
+        let mut is_hidden = false;
+        if let Some(stored) = ingest.store.objects.object(&object.record.object)? {
+            is_hidden = superseded::is_hidden(&ingest.store, &stored)?;
+            decision = apply_earlier_review(decision, stored.standing);
+        }
+
         if matches!(decision, AdmissionDecision::Hold(..)) && !self.has_room(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
+
         if erased != ErasedValues::Absent {
-            tracing::info!(object = share.uuid.hyphenated(), "a received object has a value that was erased here");
+            tracing::info!(object = uuid.hyphenated(), "a received object has a value that was erased here");
             // The envelope has the value too, so other hubs must fetch it elsewhere.
             reception.destroyed = Some(received.digest());
         }
+
+        self.record_decision(received, DecidedView { view, object, opening, decision, is_hidden }, reception)
+    }
+
+    fn restore_own_view(
+        &mut self,
+        view: &VerifiedView,
+        mut object: NewObject,
+        reception: &mut ProcessedLeaf,
+    ) -> Result<(), StoreError> {
+        self.sightings.extend(sightings::received(self.ingest.me, self.ingest.log.now(), view));
+        origin::remember(self.ingest, view.share())?;
+
+        object.record.standing = ObjectStatus::Own;
+        reception.object = Some(object);
+        Ok(())
+    }
+
+    /// Puts the results of a decision into `reception`: a receipt, the object unless it is refused, and a review case if
+    /// it is held.
+    fn record_decision(
+        &mut self,
+        received: &ReceivedEnvelope,
+        decided: DecidedView,
+        reception: &mut ProcessedLeaf,
+    ) -> Result<IngestOutcome, ReceiveError> {
+        let DecidedView { view, mut object, opening, decision, is_hidden } = decided;
+        let ingest = self.ingest;
+        let origin = object.record.origin;
         let first_released = history::first_released(&opening.share);
+
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
-        let (standing, outcome, disposition, held) = match decision {
+
+        let mut hold_reason = None;
+        object.record.standing = match decision {
+            AdmissionDecision::Refuse(reason, explanation) => {
+                return Ok(refuse(ingest, received, reason, &explanation, reception));
+            }
             // A repair must not serve a hidden version again. It is stored because a waiting patch may build on it.
-            AdmissionDecision::Admit | AdmissionDecision::Hold(..) if is_outdated => {
-                (ObjectStatus::Withdrawn, ReceiptOutcome::Admitted, IngestOutcome::Admitted, None)
-            }
+            _ if is_hidden => ObjectStatus::Withdrawn,
             AdmissionDecision::Admit => {
-                (ObjectStatus::Admitted, ReceiptOutcome::Admitted, IngestOutcome::Admitted, None)
+                self.sightings.extend(sightings::received(origin, ingest.log.now(), &view));
+                ObjectStatus::Admitted
             }
-            AdmissionDecision::Hold(reason, words) => {
-                (ObjectStatus::Held, ReceiptOutcome::Held, IngestOutcome::Held, Some((reason, words)))
-            }
-            AdmissionDecision::Refuse(reason, words) => {
-                return Ok(refuse(self.ingest, received, ReceiptOutcome::RefusedByPolicy, (reason, words), reception));
+            AdmissionDecision::Hold(reason, explanation) => {
+                hold_reason = Some((reason, explanation));
+                ObjectStatus::Held
             }
         };
-        if standing == ObjectStatus::Admitted {
-            self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
-        }
+
+        // An object that is sent as history counts towards its progress only once.
         if let Some(time) = first_released
-            && self.ingest.store.catalog.object_records(&share.uuid)?.is_empty()
+            && ingest.store.catalog.object_records(&view.share().uuid)?.is_empty()
         {
             self.history.entry(origin).or_default().push(time);
         }
         if received.leaf.kind == LeafKind::Private {
-            withdrawal::expect_direct(&self.ingest.store, &received.log, received.index)?;
+            withdrawal::expect_direct(&ingest.store, &received.log, received.index)?;
         }
-        object.record.standing = standing;
-        reception.statement = Some(statement(self.ingest, received, outcome, held.as_ref()));
-        if let Some((reason, words)) = held {
-            self.ingest.not_taken.count(reason);
-            let case = ReceivedCase { object: object.record.object, reason, words, since: self.ingest.log.now() };
-            reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
-        }
+
+        let object_ref = object.record.object;
         reception.object = Some(object);
-        Ok(disposition)
+        let Some((reason, explanation)) = hold_reason else {
+            reception.statement = Some(statement(ingest, received, ReceiptOutcome::Admitted, None));
+            return Ok(IngestOutcome::Admitted);
+        };
+
+        reception.statement = Some(statement(ingest, received, ReceiptOutcome::Held, Some(reason)));
+        ingest.not_taken.count(reason);
+        let case = ReceivedCase { object: object_ref, reason, words: explanation, since: ingest.log.now() };
+        reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
+        Ok(IngestOutcome::Held)
+    }
+}
+
+/// Checks a view against the stored objects, the ingress policy, the erased values and this hub's limits.
+fn check_content(
+    ingest: &IngestService,
+    leaf: &Leaf,
+    record: &ObjectRecord,
+    view: &VerifiedView,
+    erased: ErasedValues,
+    format_fault: Option<String>,
+) -> Result<AdmissionDecision, StoreError> {
+    let share = view.share();
+    let decision = match contradiction(ingest, record.origin, &record.object, share.object_root)? {
+        Some((reason, explanation)) => AdmissionDecision::Hold(reason, explanation.to_owned()),
+        None => by_policy(ingest, record.origin, leaf, view),
+    };
+
+    // This overrides a hold, because a held object is stored too.
+    if erased == ErasedValues::Inseparable {
+        return Ok(AdmissionDecision::Refuse(NotAcceptedReason::Policy, HAS_ERASED_VALUE.to_owned()));
+    }
+    if !matches!(decision, AdmissionDecision::Admit) {
+        return Ok(decision);
+    }
+
+    Ok(check(ingest, share, view.units().len() as u64, format_fault))
+}
+
+/// Keeps a reviewer's decision on an object that arrives again. `status` is that of the stored copy.
+fn apply_earlier_review(decision: AdmissionDecision, status: ObjectStatus) -> AdmissionDecision {
+    match (decision, status) {
+        (_, ObjectStatus::Dropped) => {
+            AdmissionDecision::Refuse(NotAcceptedReason::Policy, "a reviewer dropped it".to_owned())
+        }
+        // A reason that has a remedy cannot be waived by a reviewer.
+        (AdmissionDecision::Hold(reason, _), ObjectStatus::Admitted) if reason.remedy().is_none() => {
+            AdmissionDecision::Admit
+        }
+        (decision, _) => decision,
     }
 }
 
@@ -162,10 +235,12 @@ pub fn contradiction(
     if ingest.store.logs.is_behind_fork(&object.log, object.index)? {
         return Ok(Some((NotAcceptedReason::Fork, "its owner's log has forked, and the object is in only one branch")));
     }
+
     let versions = ownership::accepted_versions(&ingest.store, &object.uuid)?;
     if versions.iter().any(|record| record.origin != origin) {
         return Ok(Some((NotAcceptedReason::OtherOwner, "another hub owns this uuid")));
     }
+
     let same_version = versions.iter().find(|record| record.object.version == object.version);
     let has_other = same_version.is_some_and(|record| record.object_root != root);
     Ok(has_other.then_some((NotAcceptedReason::OtherContent, "this version is already stored with different content")))
@@ -177,24 +252,28 @@ pub fn refusal(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verifi
         return Some(HAS_ERASED_VALUE.to_owned());
     }
     match by_policy(ingest, origin, leaf, view) {
-        AdmissionDecision::Refuse(_, words) => Some(words),
+        AdmissionDecision::Refuse(_, explanation) => Some(explanation),
         AdmissionDecision::Admit | AdmissionDecision::Hold(..) => None,
     }
 }
 
+/// Asks the ingress policy in force whether a view that `origin` logged in `leaf` may be admitted.
 fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
     let snapshot = ingest.membership.snapshot();
-    let (Some(hub), Some(own)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
+    let (Some(hub), Some(this_hub)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
         return AdmissionDecision::Refuse(NotAcceptedReason::UnknownOrigin, "the origin is not in the roster".into());
     };
+
+    // The policy's principal is the origin, with the sharing groups that it is known to be in.
     let principal = HubPrincipal {
         groups: snapshot.groups_of(hub),
         refused_by: snapshot.groups_refusing(hub),
         ..principal_of(hub)
     };
+
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
-    let situation = DecisionContext {
-        own_groups: snapshot.groups_of(own),
+    let context = DecisionContext {
+        own_groups: snapshot.groups_of(this_hub),
         // Only a private leaf is delivered directly. An announced envelope is relayed, whatever its header says.
         direct: leaf.kind == LeafKind::Private,
         owner: true,
@@ -206,47 +285,58 @@ fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verified
             // The leaf is covered by its owner's verified checkpoint; other hubs witness it only later.
             anchoring: Some(Anchoring::Signed),
         },
-        ..DecisionContext::new(ingest.log.now(), own.country)
+        ..DecisionContext::new(ingest.log.now(), this_hub.country)
     };
-    ask(schema, &ingest.policy.current(), view.units(), &principal, &situation)
+
+    ask(schema, &ingest.policy.current(), view.units(), &principal, &context)
 }
 
-/// Evaluates each class of units, as the owner's hub did, because rules may not match a merged marking. One refused
-/// unit refuses the object, since units cannot be removed from it.
+/// Evaluates the ingress policy for each class of equally marked units, and returns the strictest decision.
+///
+/// One refused unit refuses the whole object, since units cannot be removed from it.
 fn ask(
     schema: &dyn Schema,
     engine: &Engine,
     units: &Units,
     principal: &HubPrincipal,
-    situation: &DecisionContext,
+    context: &DecisionContext,
 ) -> AdmissionDecision {
+    // Judge the classes separately, as the owner's hub did: a rule may not match a merged marking.
     let victims = Victims::of_in(schema, units);
     let mut classes = BTreeSet::new();
     for unit in units.iter() {
         classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
         if classes.len() > CLASSES_MAX {
-            let words = format!("more than {CLASSES_MAX} different markings");
-            return AdmissionDecision::Refuse(NotAcceptedReason::Marking, words);
+            let explanation = format!("more than {CLASSES_MAX} different markings");
+            return AdmissionDecision::Refuse(NotAcceptedReason::Marking, explanation);
         }
     }
-    let mut answer = AdmissionDecision::Admit;
+
+    let mut admission = AdmissionDecision::Admit;
     for class in classes {
-        let decision = engine.decide(&DecisionInput::admit(class, principal.clone(), situation.clone()));
+        let decision = engine.decide(&DecisionInput::admit(class, principal.clone(), context.clone()));
         if decision.is_permit() {
             continue;
         }
-        let waits = decision.waits_for_review();
+
+        let needs_review = decision.waits_for_review();
         // Report the rule that refuses, in preference to one that asks for review.
-        let rule = decision.rules.iter().find(|rule| waits || !rule.review);
-        let words = rule.map_or_else(String::new, |rule| format!("{}: {}", rule.id, rule.words));
-        if !waits {
-            return AdmissionDecision::Refuse(NotAcceptedReason::Policy, words);
+        let rule = decision.rules.iter().find(|rule| needs_review || !rule.review);
+        let explanation = match rule {
+            Some(rule) => format!("{}: {}", rule.id, rule.words),
+            None => String::new(),
+        };
+
+        if !needs_review {
+            return AdmissionDecision::Refuse(NotAcceptedReason::Policy, explanation);
         }
-        if matches!(answer, AdmissionDecision::Admit) {
-            answer = AdmissionDecision::Hold(NotAcceptedReason::Policy, words);
+
+        // Keep the first reason to hold it, but go on, because a later class may be refused.
+        if matches!(admission, AdmissionDecision::Admit) {
+            admission = AdmissionDecision::Hold(NotAcceptedReason::Policy, explanation);
         }
     }
-    answer
+    admission
 }
 
 fn check(ingest: &IngestService, share: &PublishShare, units: u64, format_fault: Option<String>) -> AdmissionDecision {
@@ -256,21 +346,29 @@ fn check(ingest: &IngestService, share: &PublishShare, units: u64, format_fault:
     if units > ingest.review.config.units_max {
         return AdmissionDecision::Hold(NotAcceptedReason::Size, format!("it has {units} units"));
     }
-    format_fault.map_or(AdmissionDecision::Admit, |fault| AdmissionDecision::Hold(NotAcceptedReason::Format, fault))
+    match format_fault {
+        Some(fault) => AdmissionDecision::Hold(NotAcceptedReason::Format, fault),
+        None => AdmissionDecision::Admit,
+    }
 }
 
+/// Logs and counts a refusal, and puts its receipt into `reception`.
 pub(super) fn refuse(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
-    outcome: ReceiptOutcome,
-    reason: (NotAcceptedReason, String),
+    reason: NotAcceptedReason,
+    explanation: &str,
     reception: &mut ProcessedLeaf,
 ) -> IngestOutcome {
-    let code = reason.0.code();
-    let words = &reason.1;
-    tracing::warn!(log = %received.log, index = %received.index, code, %words, "rejected a received object");
-    ingest.not_taken.count(reason.0);
-    reception.statement = Some(statement(ingest, received, outcome, Some(&reason)));
+    let code = reason.code();
+    tracing::warn!(log = %received.log, index = %received.index, code, words = %explanation, "rejected a received object");
+    ingest.not_taken.count(reason);
+
+    let outcome = match reason {
+        NotAcceptedReason::NotVerified => ReceiptOutcome::RefusedInvalid,
+        _ => ReceiptOutcome::RefusedByPolicy,
+    };
+    reception.statement = Some(statement(ingest, received, outcome, Some(reason)));
     IngestOutcome::Refused
 }
 
@@ -279,10 +377,10 @@ fn statement(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     outcome: ReceiptOutcome,
-    reason: Option<&(NotAcceptedReason, String)>,
+    reason: Option<NotAcceptedReason>,
 ) -> Vec<u8> {
     let target = LeafRef { log: received.log, index: received.index, leaf: received.leaf.hash() };
     // Only the code: the text of a national rule is not shared.
-    let reason = reason.map(|(reason, _)| reason.code().to_owned());
+    let reason = reason.map(|reason| reason.code().to_owned());
     codec::encode(&SlotStatement::Receive { target, outcome, at: ingest.log.now(), reason })
 }

@@ -5,14 +5,15 @@ use std::sync::atomic::Ordering;
 
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{LogId, UnixSeconds};
-use cresset_protocol::log::slot::ReceiptOutcome;
 use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::open::{self, DecryptionOutcome};
+use super::decrypted::DecryptionOutcome;
+use super::keys::{self, AudienceKeys};
+use super::open;
 use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
     ReceivedEnvelope, admit, blocked, defer, inbox, take_all,
@@ -38,17 +39,18 @@ impl<'a> IngestBatch<'a> {
         }
     }
 
+    /// Acts on the result of decrypting one envelope, and adds what must be stored for it to the batch.
     pub(super) fn take(
         &mut self,
         received: ReceivedEnvelope,
         opened: Result<DecryptionOutcome, ReceiveError>,
     ) -> Result<IngestOutcome, ReceiveError> {
         let opened = match opened {
-            Ok(DecryptionOutcome::AwaitsKey) if self.learnt => open::open(
-                self.ingest,
-                &open::AudienceKeys::of(self.ingest, std::slice::from_ref(&received)),
-                &received,
-            ),
+            // Its key may have arrived since the first attempt.
+            Ok(DecryptionOutcome::AwaitsKey) if self.learnt => {
+                let keys = AudienceKeys::load(self.ingest, std::slice::from_ref(&received));
+                open::open(self.ingest, &keys, &received)
+            }
             // Its origin was blocked while it was being decrypted.
             Ok(DecryptionOutcome::View(_)) if blocked::must_wait(self.ingest, &received) => {
                 Ok(DecryptionOutcome::KeptFirst)
@@ -58,50 +60,84 @@ impl<'a> IngestBatch<'a> {
             opened => opened,
         };
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
+
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
         let outcome = opened.and_then(|opened| self.conclude(&received, opened, &mut reception));
-        if matches!(&outcome, Err(error) if error.is_final()) {
-            self.ingest.not_taken.count(NotAcceptedReason::NotOpened);
+        if let Err(error) = &outcome {
+            self.handle_failure(&received, error)?;
         }
-        let awaits = match &outcome {
-            Ok(IngestOutcome::AwaitsKey) => Some(InboxWaitReason::Key),
-            Ok(IngestOutcome::Postponed) => Some(InboxWaitReason::Opening),
-            Err(error) if !error.is_final() => Some(InboxWaitReason::Opening),
-            _ => None,
-        };
-        let is_doubtful = matches!(&outcome, Err(error) if error.is_damaged_copy());
-        if received.arrival == ArrivalRoute::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_))))
-        {
-            // The inbox will find the envelope missing and fetch it again.
-            self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
+        if let Some(reason) = retry_reason(&outcome) {
+            reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, reason)?);
         }
-        if let Some(awaits) = awaits {
-            reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, awaits)?);
-        }
+
+        // If the envelope is being processed again after a repair, its receipt and review case already exist.
         if reception.statement.is_some() && self.ingest.store.logs.opening(&received.log, received.index)?.is_some() {
-            // The envelope is being processed again after a repair, so its receipt and review case already exist.
-            (reception.statement, reception.review) = (None, None);
+            reception.statement = None;
+            reception.review = None;
         }
+
+        // Other hubs may fetch the envelope from here, unless its content is erased, classified or damaged.
         self.pending_bytes += received.body.len();
-        // Erased or classified content is not kept for others either.
-        let is_unwanted = is_erased || reception.destroyed.is_some() || is_doubtful;
-        let is_relayed = matches!(received.arrival, ArrivalRoute::Fetched | ArrivalRoute::Inline) && !is_unwanted;
-        let digest = received.digest();
-        if let (true, ReceivedBody::Brought(bytes)) = (is_relayed, received.body) {
-            let expires = UnixSeconds(self.ingest.log.now().0.saturating_add(self.ingest.relay_retention_s));
-            reception.envelope = Some(ForeignEnvelope { digest, bytes, expires });
+        let is_damaged = matches!(&outcome, Err(error) if error.is_damaged_copy());
+        if !is_erased && !is_damaged && reception.destroyed.is_none() {
+            reception.envelope = self.prepare_relay_copy(received);
+        } else {
+            // Discard its bytes before the write.
+            drop(received);
         }
-        let has_rosters = reception.object.as_ref().is_some_and(|it| it.record.format == partner_rosters::MEDIA_TYPE);
-        self.pending.push(reception);
-        if self.pending_bytes >= PENDING_BYTES_MAX || has_rosters || matches!(outcome, Ok(IngestOutcome::KeyLearnt)) {
-            self.settle()?;
-        }
-        if has_rosters {
-            self.ingest.store.queues.wake_inbox(&received.log, InboxWaitReason::Opening, inbox::ROUND)?;
-        }
+
+        self.queue_write(reception, &outcome)?;
         outcome
     }
 
+    /// Counts an envelope that can never be opened, and deletes a stored one that is damaged.
+    fn handle_failure(&self, received: &ReceivedEnvelope, error: &ReceiveError) -> Result<(), StoreError> {
+        if error.is_final() {
+            self.ingest.not_taken.count(NotAcceptedReason::NotOpened);
+        }
+        if received.arrival == ArrivalRoute::Stored && matches!(error, ReceiveError::Open(OpenError::Layout(_))) {
+            // The inbox will find the envelope missing and fetch it again.
+            self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
+        }
+        Ok(())
+    }
+
+    /// The copy to store for other hubs. `None` for a direct delivery, and for an envelope that is stored already.
+    fn prepare_relay_copy(&self, received: ReceivedEnvelope) -> Option<ForeignEnvelope> {
+        if !matches!(received.arrival, ArrivalRoute::Fetched | ArrivalRoute::Inline) {
+            return None;
+        }
+
+        let digest = received.digest();
+        let ReceivedBody::Brought(bytes) = received.body else { return None };
+        let expires = UnixSeconds(self.ingest.log.now().0.saturating_add(self.ingest.relay_retention_s));
+        Some(ForeignEnvelope { digest, bytes, expires })
+    }
+
+    /// Adds a result to the next write. Writes at once if the batch is full, or if later envelopes may need the result:
+    /// a key, or a partner's rosters.
+    fn queue_write(
+        &mut self,
+        reception: ProcessedLeaf,
+        outcome: &Result<IngestOutcome, ReceiveError>,
+    ) -> Result<(), StoreError> {
+        let log = reception.log;
+        let has_key = matches!(outcome, Ok(IngestOutcome::KeyLearnt));
+        let has_rosters =
+            reception.object.as_ref().is_some_and(|object| object.record.format == partner_rosters::MEDIA_TYPE);
+        self.pending.push(reception);
+
+        if self.pending_bytes >= PENDING_BYTES_MAX || has_rosters || has_key {
+            self.settle()?;
+        }
+        if has_rosters {
+            // Imported objects wait in the inbox until their origin can be verified.
+            self.ingest.store.queues.wake_inbox(&log, InboxWaitReason::Opening, inbox::ROUND)?;
+        }
+        Ok(())
+    }
+
+    /// Handles each kind of content that an envelope can have, and fills `reception` with what must be stored.
     fn conclude(
         &mut self,
         received: &ReceivedEnvelope,
@@ -110,17 +146,20 @@ impl<'a> IngestBatch<'a> {
     ) -> Result<IngestOutcome, ReceiveError> {
         Ok(match opened {
             DecryptionOutcome::View(opened) => self.admit_in_succession(received, *opened, reception)?,
+
+            // A background task expands the patch, and submits the whole view.
             DecryptionOutcome::Patch(waiting, _) => {
                 waiting.enqueue(self.ingest)?;
                 IngestOutcome::Postponed
             }
+
             DecryptionOutcome::Invalid(reason, opening) => {
                 self.supersede_by_unread(received, &opening)?;
                 // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
                 reception.opening = Some(opening);
-                let reason = (NotAcceptedReason::NotVerified, reason);
-                admit::refuse(self.ingest, received, ReceiptOutcome::RefusedInvalid, reason, reception)
+                admit::refuse(self.ingest, received, NotAcceptedReason::NotVerified, &reason, reception)
             }
+
             // No receipt yet: the owner gets one when the object becomes readable.
             DecryptionOutcome::Unreadable(reason, opening) => {
                 if let Some(opening) = &opening {
@@ -131,27 +170,29 @@ impl<'a> IngestBatch<'a> {
                 defer(self.ingest, &received.log, received.index, retry, &reason)?;
                 IngestOutcome::Deferred
             }
+
             DecryptionOutcome::Contacts(issued, card, opening) => {
-                let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
-                let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
-                // A contact card dated in the future would block later cards and never expire.
-                let now = self.ingest.log.now();
-                self.ingest.store.put_contacts(&origin, issued.min(now), now, &card)?;
+                self.store_contact_card(&received.log, issued, &card)?;
                 reception.opening = Some(opening);
                 IngestOutcome::Admitted
             }
+
             DecryptionOutcome::Grant(key, opening) => {
                 audiences::note_grant(&self.ingest.store, &received.log, &opening.share)?;
-                (reception.audience_key, reception.opening) = (Some(key), Some(opening));
+                reception.audience_key = Some(key);
+                reception.opening = Some(opening);
                 self.learnt = true;
                 IngestOutcome::KeyLearnt
             }
             DecryptionOutcome::Outside(audience) => {
-                open::exclude(self.ingest, &received.log, &audience)?;
+                keys::record_exclusion(self.ingest, &received.log, &audience)?;
                 IngestOutcome::NotForUs
             }
+
             DecryptionOutcome::NotForUs => IngestOutcome::NotForUs,
             DecryptionOutcome::AwaitsKey => IngestOutcome::AwaitsKey,
+
+            // The envelope is stored unopened, and is due in the inbox at once.
             DecryptionOutcome::KeptFirst => {
                 let later = inbox::postponed(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
                 reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
@@ -159,6 +200,16 @@ impl<'a> IngestBatch<'a> {
             }
             DecryptionOutcome::Known | DecryptionOutcome::Erased => IngestOutcome::Known,
         })
+    }
+
+    fn store_contact_card(&self, log: &LogId, issued: UnixSeconds, card: &[u8]) -> Result<(), ReceiveError> {
+        let snapshot = self.ingest.membership.snapshot();
+        let origin = snapshot.roster.hub_by_log(log).ok_or(ReceiveError::UnknownLog(*log))?;
+
+        // A contact card dated in the future would block later cards and never expire.
+        let now = self.ingest.log.now();
+        self.ingest.store.put_contacts(&origin.id, issued.min(now), now, card)?;
+        Ok(())
     }
 
     /// Reserves a place in the review queue for an object of this log, if there is one.
@@ -181,24 +232,50 @@ impl<'a> IngestBatch<'a> {
         if pending.is_empty() {
             return Ok(());
         }
-        let objects = pending.iter().filter(|reception| reception.object.is_some()).count() as u64;
-        let grants = pending.iter().filter(|reception| reception.audience_key.is_some());
-        let granting: BTreeSet<LogId> = grants.map(|reception| reception.log).collect();
-        let records = pending.iter().filter_map(|reception| Some(&reception.object.as_ref()?.record));
-        let held = Vec::from_iter(records.filter(|it| it.standing == ObjectStatus::Held).map(|it| it.object));
+
+        // The write consumes `pending`, so note first what has to follow it.
+        let mut object_count = 0;
+        let mut held_versions = Vec::new();
+        let mut logs_with_new_key = BTreeSet::new();
+        for reception in &pending {
+            if let Some(object) = &reception.object {
+                object_count += 1;
+                if object.record.standing == ObjectStatus::Held {
+                    held_versions.push(object.record.object);
+                }
+            }
+            if reception.audience_key.is_some() {
+                logs_with_new_key.insert(reception.log);
+            }
+        }
 
         // Store sightings first. Otherwise a crash in between would lose them, because their objects would count as known.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
-        held.iter().try_for_each(|version| self.ingest.withdrawals.examine_successor(version))?;
+
+        // A version supersedes the earlier ones even while it is held for review.
+        for version in &held_versions {
+            self.ingest.withdrawals.examine_successor(version)?;
+        }
 
         // Retry all rows that wait for a key in a log that has just granted one.
-        granting
-            .iter()
-            .try_for_each(|log| self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND))?;
+        for log in &logs_with_new_key {
+            self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND)?;
+        }
+
         history::count_received(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
-        self.ingest.received.fetch_add(objects, Ordering::Relaxed);
+        self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+/// What an envelope waits for in the inbox, if this outcome calls for a retry after a pause.
+const fn retry_reason(outcome: &Result<IngestOutcome, ReceiveError>) -> Option<InboxWaitReason> {
+    match outcome {
+        Ok(IngestOutcome::AwaitsKey) => Some(InboxWaitReason::Key),
+        Ok(IngestOutcome::Postponed) => Some(InboxWaitReason::Opening),
+        Err(error) if !error.is_final() => Some(InboxWaitReason::Opening),
+        _ => None,
     }
 }
 

@@ -13,7 +13,7 @@ use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
 use super::blocked::is_blocked;
-use super::open::is_excluded;
+use super::keys::is_excluded;
 use super::{
     ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer, take_all,
 };
@@ -26,45 +26,86 @@ pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 
 /// Retries the rows that are due, and returns whether more may be due.
 ///
-/// Missing envelopes go into `queue`, and `open_apart` is offered each large one. A leaf stays due if it is offered,
+/// Missing envelopes go into `queue`, and `open_large` is offered each large one. A leaf stays due if it is offered,
 /// or if the queue has it already or has no room for it.
 pub(crate) fn work_off(
     ingest: &IngestService,
     queue: &mut EnvelopeQueue,
-    open_apart: impl FnMut(ReceivedEnvelope),
+    open_large: impl FnMut(ReceivedEnvelope),
 ) -> Result<bool, StoreError> {
     let releases = ingest.intake.releases();
+
     let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
     let snapshot = ingest.membership.snapshot();
     due.retain(|(log, ..)| !is_blocked(&snapshot, log));
-    let mut fetch = |leaf: LeafPosition, header: &EnvelopeHeader| {
-        if let Some(input) = wanted(ingest, leaf, header) {
-            queue.apply(input);
+
+    // Each log gets at most one round, so that a busy log cannot starve the others.
+    let mut round = InboxRound::default();
+    let mut has_more = false;
+    for rows in due.chunk_by(|(log, ..), (next_log, ..)| log == next_log) {
+        has_more |= rows.len() >= ROUND;
+        round.triage_rows(ingest, queue, rows.get(..ROUND).unwrap_or(rows));
+    }
+
+    // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
+    if !round.postponed.is_empty() {
+        let _intake = ingest.intake.lock();
+        if ingest.intake.releases() != releases {
+            // Another thread may have finished a leaf. Writing its row back would store its object twice.
+            round.postponed.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
         }
-        queue.holds(&leaf)
-    };
-    let mut postpone = Vec::new();
-    let mut stored = Vec::new();
-    let mut more = false;
-    for of_log in due.chunk_by(|(a, ..), (b, ..)| a == b) {
-        more |= of_log.len() >= ROUND;
-        let of_log = of_log.get(..ROUND).unwrap_or(of_log);
-        let Some((log, ..)) = of_log.first() else { continue };
-        let indexes: Vec<LeafIndex> = of_log.iter().map(|(_, index, _)| *index).collect();
-        for ((_, index, row), entry) in of_log.iter().zip(entries(ingest, log, &indexes)) {
-            let look = entry.map_or(Ok(InboxItemState::Damaged), |entry| look(ingest, log, *index, entry));
-            let awaits = match look {
+        ingest.store.queues.put_inbox(&round.postponed)?;
+    }
+
+    take_stored(ingest, &round.ready, open_large)?;
+    Ok(has_more)
+}
+
+/// The due rows of the inbox, sorted by what happens to them next.
+#[derive(Default)]
+struct InboxRound {
+    /// Leaves whose envelope is stored and can be opened now.
+    ready: Vec<(LogId, LeafIndex)>,
+    /// Rows to write back, with the time of their next attempt.
+    postponed: Vec<(LogId, LeafIndex, InboxEntry)>,
+}
+
+impl InboxRound {
+    /// Sorts the due inbox rows of one log into ready and postponed ones, and adds missing envelopes to the download `queue`.
+    fn triage_rows(
+        &mut self,
+        ingest: &IngestService,
+        queue: &mut EnvelopeQueue,
+        rows: &[(LogId, LeafIndex, InboxEntry)],
+    ) {
+        let Some((log, ..)) = rows.first() else { return };
+        let indexes: Vec<LeafIndex> = rows.iter().map(|(_, index, _)| *index).collect();
+
+        for ((_, index, row), entry) in rows.iter().zip(entries(ingest, log, &indexes)) {
+            let state = match entry {
+                Some(entry) => look(ingest, log, *index, entry),
+                None => Ok(InboxItemState::Damaged),
+            };
+
+            let awaits = match state {
                 Ok(InboxItemState::DealtWith) => continue,
                 Ok(InboxItemState::Stored) => {
-                    stored.push((*log, *index));
+                    self.ready.push((*log, *index));
                     continue;
                 }
                 Ok(InboxItemState::AwaitsKey) => InboxWaitReason::Key,
-                Ok(InboxItemState::Missing(header)) if fetch(LeafPosition { log: *log, index: *index }, &header) => {
+                Ok(InboxItemState::Missing(header)) => {
+                    let leaf = LeafPosition { log: *log, index: *index };
+                    if let Some(request) = wanted(ingest, leaf, &header) {
+                        queue.apply(request);
+                    }
+                    if !queue.holds(&leaf) {
+                        // The queue takes no more of this log, so the remaining rows stay due.
+                        break;
+                    }
                     InboxWaitReason::Envelope
                 }
-                Ok(InboxItemState::Missing(_)) => break,
                 Ok(InboxItemState::Damaged) => InboxWaitReason::Opening,
                 // An unreadable row must not block the others.
                 Err(error) => {
@@ -72,22 +113,13 @@ pub(crate) fn work_off(
                     InboxWaitReason::Opening
                 }
             };
+
             // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
             let is_woken = row.awaits == InboxWaitReason::Envelope && row.next_try == UnixSeconds(0);
-            postpone.push((*log, *index, after(ingest, if is_woken { 0 } else { row.attempts }, awaits)));
+            let attempts = if is_woken { 0 } else { row.attempts };
+            self.postponed.push((*log, *index, after(ingest, attempts, awaits)));
         }
     }
-    // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
-    if !postpone.is_empty() {
-        let _intake = ingest.intake.lock();
-        if ingest.intake.releases() != releases {
-            // Another thread may have finished a leaf. Writing its row back would store its object twice.
-            postpone.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
-        }
-        ingest.store.queues.put_inbox(&postpone)?;
-    }
-    take_stored(ingest, &stored, open_apart)?;
-    Ok(more)
 }
 
 /// The queue input that requests this envelope, or `None` if the roster does not list its log.
@@ -119,27 +151,32 @@ pub fn entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) -> Ve
     indexes.iter().map(read).collect()
 }
 
+/// Receives the stored envelopes of these leaves, in batches of bounded size. Large ones go to `open_large`
+/// instead.
 fn take_stored(
     ingest: &IngestService,
     leaves: &[(LogId, LeafIndex)],
-    mut open_apart: impl FnMut(ReceivedEnvelope),
+    mut open_large: impl FnMut(ReceivedEnvelope),
 ) -> Result<(), StoreError> {
     let mut batch = Vec::new();
-    let mut bytes = 0;
+    let mut batch_bytes = 0;
+
     for (log, index) in leaves {
         match load(ingest, log, *index) {
-            Ok(received) if received.is_large() => open_apart(received),
+            Ok(received) if received.is_large() => open_large(received),
             Ok(received) => {
-                bytes += received.body.len();
+                batch_bytes += received.body.len();
                 batch.push(received);
             }
             Err(error) => tracing::warn!(%log, %index, %error, "cannot process an envelope"),
         }
-        if bytes >= PENDING_BYTES_MAX {
+
+        if batch_bytes >= PENDING_BYTES_MAX {
             take(ingest, std::mem::take(&mut batch))?;
-            bytes = 0;
+            batch_bytes = 0;
         }
     }
+
     take(ingest, batch)
 }
 
@@ -171,41 +208,47 @@ enum InboxItemState {
     Damaged,
 }
 
+/// Finds out what a log entry in the inbox still needs. Removes its row if there is nothing to open.
 fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> Result<InboxItemState, StoreError> {
-    let discard = || ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
-    let header =
-        entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).ok());
-    let Some(header) = header else {
-        if entry.header.is_some() {
-            return defer(ingest, log, index, DeferredRetry::Inbox, "unknown envelope header")
-                .map(|()| InboxItemState::DealtWith);
-        }
+    let Some(wire) = &entry.header else {
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "cannot process an envelope");
-        return discard();
+        return discard_row(ingest, log, index);
     };
+    let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log) else {
+        // A later software version may understand it.
+        defer(ingest, log, index, DeferredRetry::Inbox, "unknown envelope header")?;
+        return Ok(InboxItemState::DealtWith);
+    };
+
     let digest = HeaderDigest(entry.leaf.binding.0);
-    match ingest.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
+    match ingest.store.envelopes.status(&digest)?.map(|status| status.holding) {
         // A withdrawn or erased envelope is never fetched again.
-        Some(EnvelopeRetention::Erased) => return discard(),
+        Some(EnvelopeRetention::Erased) => return discard_row(ingest, log, index),
         Some(_) => {}
         // Check again that this hub may fetch it: the software version that queued the leaf may not have understood its header.
-        None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => return discard(),
+        None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {
+            return discard_row(ingest, log, index);
+        }
         None => return Ok(InboxItemState::Missing(Box::new(header))),
     }
+
     // Not worth reading the envelope before its key is here.
-    let awaits_key = match header.terms().addressing {
-        Addressing::Audience { audience } => {
-            ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
-            ingest.store.keys.audience_key(log, &audience)?.is_none() && !is_excluded(ingest, log, &audience)?
+    if let Addressing::Audience { audience } = header.terms().addressing {
+        ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
+        let has_key = ingest.store.keys.audience_key(log, &audience)?.is_some();
+        if !has_key && !is_excluded(ingest, log, &audience)? {
+            return Ok(InboxItemState::AwaitsKey);
         }
-        _ => false,
-    };
-    if awaits_key {
-        return Ok(InboxItemState::AwaitsKey);
     }
+
     // After disk damage the status may remain without the envelope.
     let is_stored = ingest.store.envelopes.holds_envelope(&digest)?;
     Ok(if is_stored { InboxItemState::Stored } else { InboxItemState::Missing(Box::new(header)) })
+}
+
+fn discard_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<InboxItemState, StoreError> {
+    ingest.store.queues.remove_inbox(log, index)?;
+    Ok(InboxItemState::DealtWith)
 }
 
 pub(super) fn postponed(

@@ -1,17 +1,19 @@
 //! Ingest: opens, checks, admits and stores envelopes whose leaves are under a verified checkpoint.
 //!
-//! Each step accepts only the type that the previous step produced. A rejection is logged with its reason. The results of one batch
-//! are stored in one synced write.
+//! Start reading at [`take_all`], whose file lists the steps and what is refused.
 
 mod admit;
 mod batch;
 mod blocked;
 mod checks;
+mod decrypted;
 mod error;
 mod inbox;
+mod keys;
 mod open;
 mod origin;
 mod patch;
+mod payload;
 mod slice;
 mod succession;
 #[cfg(test)]

@@ -31,21 +31,27 @@ pub(super) fn check(
     share: &PublishShare,
 ) -> Result<OriginCheckOutcome, StoreError> {
     let fault = match ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &record.origin, share) {
+        // The object does not claim to be an import.
         Ok(None) => return Ok(OriginCheckOutcome::Verified),
-        Ok(Some(_)) if withdrawal::drop_reimported_copies(&ingest.store, record)? => {
-            return Ok(OriginCheckOutcome::Verified);
+        Ok(Some(_)) => {
+            // A re-import replaces withdrawn copies, but only after all earlier withdrawals are applied.
+            let is_ready = withdrawal::drop_reimported_copies(&ingest.store, record)?;
+            return Ok(if is_ready { OriginCheckOutcome::Verified } else { OriginCheckOutcome::Waits });
         }
-        Ok(Some(_)) => return Ok(OriginCheckOutcome::Waits),
         Err(fault) => fault,
     };
-    let allowed = match fault {
+
+    // A missing roster may still arrive. Any other fault is final.
+    let attempts_max = match fault {
         OriginVerificationError::Store(error) => return Err(error),
         OriginVerificationError::NoPartner(_) => ATTEMPTS_FOR_PARTNER,
         OriginVerificationError::NoRoster => ATTEMPTS_FOR_ROSTER,
         _ => 0,
     };
-    let made = ingest.store.queues.inbox_entry(&record.object.log, record.object.index)?.map_or(0, |row| row.attempts);
-    Ok(if made < allowed { OriginCheckOutcome::Waits } else { OriginCheckOutcome::Failed(fault.to_string()) })
+
+    let inbox_entry = ingest.store.queues.inbox_entry(&record.object.log, record.object.index)?;
+    let attempts = inbox_entry.map_or(0, |entry| entry.attempts);
+    Ok(if attempts < attempts_max { OriginCheckOutcome::Waits } else { OriginCheckOutcome::Failed(fault.to_string()) })
 }
 
 /// Restores the import record of an object when this hub recovers its own view from another hub.
@@ -54,6 +60,7 @@ pub(super) fn remember(ingest: &IngestService, share: &PublishShare) -> Result<(
     if ingest.catalog.is_imported(&share.uuid)? {
         return Ok(());
     }
+
     let verified = ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &ingest.me, share);
     let origin = verified.ok().flatten().map(|(_, origin)| origin.hub);
     let (name, row) = ImportRecord { partner: proof.consortium(), origin, root: share.object_root }.row(&share.uuid);

@@ -5,7 +5,9 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 use zeroize::Zeroizing;
 
-use super::open::{self, AudienceKeys, DecryptionOutcome};
+use super::decrypted::DecryptionOutcome;
+use super::keys::AudienceKeys;
+use super::open;
 use super::{IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, inbox, take};
 use crate::catalog::ownership::is_redacted_here;
 
@@ -20,7 +22,7 @@ impl OpenedPatch {
     /// `None` if the leaf needs nothing more, or is back with the inbox because its key is lost.
     pub(crate) fn load(ingest: &IngestService, object: ObjectRef) -> Result<Option<Self>, ReceiveError> {
         let received = inbox::load(ingest, &object.log, object.index)?;
-        let keys = AudienceKeys::of(ingest, std::slice::from_ref(&received));
+        let keys = AudienceKeys::load(ingest, std::slice::from_ref(&received));
         Ok(match open::open(ingest, &keys, &received)? {
             DecryptionOutcome::Patch(_, patch) => Some(Self { patch: *patch, object, received }),
             _ => None,

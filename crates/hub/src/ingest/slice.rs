@@ -1,12 +1,47 @@
-//! Processes envelopes in slices. Each slice is decrypted outside the ingest lock and stored under it, so that an urgent envelope
-//! waits for at most one write.
+//! The receive path: from another hub's encrypted envelope to a stored object. Its entry is [`take_all`].
+//!
+//! The caller has verified that each envelope's leaf is in its origin's log, under a signed checkpoint. See
+//! `protocol-spec/`: 9.7 and 9.8 (arrival), 3.8 (opening), 4.5 (views), chapter 6 (policy) and 13.8 (superseding).
+//!
+//! # Steps
+//!
+//! 1. **Decrypt and verify** (`open.rs`, `payload.rs`). The body must match its header, the decrypted record must match the
+//!    leaf, and the view (the parts of the object that this hub gets) must match the record's Merkle root. Values that
+//!    were erased here for a data subject are removed. An envelope may instead carry a key, a patch or a contact card.
+//! 2. **Lock** out other batches and erasures.
+//! 3. **Decide** (`batch.rs`, `admit.rs`): admit each view, hold it for a reviewer, or refuse it. This hub's own views,
+//!    recovered from other hubs, need no decision.
+//! 4. **Commit** objects, keys, receipts, review cases and the envelopes to relay, in one synced write.
+//!
+//! # What is not admitted
+//!
+//! - **Failed**, without a receipt: an envelope that does not match its header, or does not decrypt.
+//! - **Refused**, and not stored as an object: a view that does not verify, has a classification mark, is denied by the
+//!   ingress policy, comes from a hub outside the roster, has too many different markings, has an erased value that
+//!   cannot be removed, or was dropped by a reviewer before.
+//! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
+//!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
+//!   consortium, and one for which the policy demands a review.
+//! - **Retried** later: an envelope whose key or roster is missing, whose origin is blocked, for which the review queue
+//!   has no room, or that needs a later software version.
+//! - **Skipped**: what is withdrawn, erased, known or addressed to others, and everything while this hub is leaving.
+//!
+//! # Invariants
+//!
+//! - Nothing is served before it is verified, admitted and durable.
+//! - Receiving an envelope again gives no second object or receipt.
+//! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
+//! - Classified or erased content is not kept for relaying either.
+//! - A new version supersedes the earlier ones even if it is held or refused.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_provenance::StoreError;
 
-use super::open::{self, AudienceKeys, DecryptionOutcome};
+use super::decrypted::DecryptionOutcome;
+use super::keys::AudienceKeys;
+use super::open;
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope};
 use crate::parallel;
 use crate::suppression::SubjectValueMatcher;
@@ -18,14 +53,31 @@ const OPENED_BYTES_MAX: u64 = 48 << 20;
 
 type IngestResults = Vec<Result<IngestOutcome, ReceiveError>>;
 
-/// Handles envelopes in order, durably. Idempotent. A failed envelope is retried later unless it can never succeed.
-pub(crate) fn take_all(ingest: &IngestService, batch: Vec<ReceivedEnvelope>) -> Result<IngestResults, StoreError> {
-    let mut taken = Vec::with_capacity(batch.len());
-    let mut rest = batch.into_iter();
-    while !rest.as_slice().is_empty() {
-        taken.extend(DecryptedSlice::open(ingest, rest.by_ref().take(SLICE_ENVELOPES).collect()).store()?);
+/// Decrypts, verifies, admits and stores envelopes, and returns the outcome of each, in order.
+///
+/// A failed envelope does not stop the others, and is retried later unless it can never succeed.
+pub(crate) fn take_all(ingest: &IngestService, envelopes: Vec<ReceivedEnvelope>) -> Result<IngestResults, StoreError> {
+    let mut results = Vec::with_capacity(envelopes.len());
+    let mut remaining = envelopes.into_iter();
+
+    // Work in slices, so that an urgent envelope on another thread waits for at most one of them.
+    while !remaining.as_slice().is_empty() {
+        let slice = remaining.by_ref().take(SLICE_ENVELOPES).collect();
+
+        // 1. Decrypt and verify. This is the slow part, so it runs in parallel and without the lock.
+        let decrypted = DecryptedSlice::open(ingest, slice);
+
+        // 2. Take the ingest lock, which the batch holds until it is dropped.
+        let mut batch = IngestBatch::new(ingest);
+
+        // 3. Admit, hold or refuse each view, allowing for what other threads changed before the lock was taken.
+        results.extend(decrypted.decide_admission(&mut batch));
+
+        // 4. Make the decisions durable.
+        batch.settle()?;
     }
-    Ok(taken)
+
+    Ok(results)
 }
 
 /// Envelopes that are decrypted but not yet admitted.
@@ -43,41 +95,60 @@ impl<'a> DecryptedSlice<'a> {
     pub(super) fn open(ingest: &'a IngestService, batch: Vec<ReceivedEnvelope>) -> Self {
         let releases = ingest.intake.releases();
         let erased = ingest.suppressions.erased_values();
-        let keys = AudienceKeys::of(ingest, &batch);
-        let held = AtomicU64::new(0);
+        let keys = AudienceKeys::load(ingest, &batch);
+
+        let opened_bytes = AtomicU64::new(0);
         let envelopes = parallel::INGEST.map(batch, |received: ReceivedEnvelope| {
-            let is_wanted = held.load(Ordering::Relaxed) < OPENED_BYTES_MAX && !ingest.log.leaving.is_ordered();
-            let opened = is_wanted.then(|| open::open(ingest, &keys, &received));
-            if let Some(Ok(DecryptionOutcome::View(opened))) = &opened {
-                held.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
+            if opened_bytes.load(Ordering::Relaxed) >= OPENED_BYTES_MAX || ingest.log.leaving.is_ordered() {
+                return (received, None);
             }
-            (received, opened)
+
+            let outcome = open::open(ingest, &keys, &received);
+            if let Ok(DecryptionOutcome::View(opened)) = &outcome {
+                opened_bytes.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
+            }
+            (received, Some(outcome))
         });
         Self { ingest, releases, erased, keys, envelopes }
     }
 
-    pub(super) fn store(self) -> Result<IngestResults, StoreError> {
+    /// Decides on each envelope, and adds the results to `batch`, which holds the ingest lock.
+    ///
+    /// The envelopes were decrypted without that lock, so whatever may have changed since is checked again.
+    pub(super) fn decide_admission(self, batch: &mut IngestBatch<'_>) -> IngestResults {
         let Self { ingest, releases, erased, keys, envelopes } = self;
-        let mut intake = IngestBatch::new(ingest);
+
         // A leaving hub declares that it holds no data of other hubs, so it must store none.
         if ingest.log.leaving.is_ordered() {
-            return Ok(envelopes.iter().map(|_| Ok(IngestOutcome::NotForUs)).collect());
+            return envelopes.iter().map(|_| Ok(IngestOutcome::NotForUs)).collect();
         }
-        // Another thread may have stored a key, a withdrawal or one of these envelopes.
+
+        // Another thread that held the lock may have stored a key, a withdrawal or one of these envelopes.
         let is_stale = ingest.intake.releases() != releases;
-        intake.learnt = is_stale;
+        batch.learnt = is_stale;
+
         // A value is erased under the ingest lock, so the list cannot grow from here on.
-        let is_screened = Arc::ptr_eq(&erased, &ingest.suppressions.erased_values());
-        let take = |(received, opened): (ReceivedEnvelope, Option<Result<DecryptionOutcome, ReceiveError>>)| {
-            let opened = match opened.filter(|_| is_screened) {
+        let erased_values_changed = !Arc::ptr_eq(&erased, &ingest.suppressions.erased_values());
+
+        let mut results = Vec::with_capacity(envelopes.len());
+        for (received, mut decrypted) in envelopes {
+            if erased_values_changed {
+                // Decrypt it again, to remove the newly erased values too.
+                decrypted = None;
+            }
+
+            let outcome = match decrypted {
                 None => open::open(ingest, &keys, &received),
-                Some(opened) if !is_stale || matches!(opened, Err(ReceiveError::Body)) => opened,
-                Some(opened) => open::handled(ingest, &received).transpose().unwrap_or(opened),
+                Some(Err(ReceiveError::Body)) => Err(ReceiveError::Body),
+                Some(outcome) if is_stale => match open::handled(ingest, &received) {
+                    Ok(Some(earlier_outcome)) => Ok(earlier_outcome),
+                    Ok(None) => outcome,
+                    Err(error) => Err(error),
+                },
+                Some(outcome) => outcome,
             };
-            intake.take(received, opened)
-        };
-        let taken: IngestResults = envelopes.into_iter().map(take).collect();
-        intake.settle()?;
-        Ok(taken)
+            results.push(batch.take(received, outcome));
+        }
+        results
     }
 }

@@ -5,7 +5,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::open::OpenedView;
+use super::decrypted::OpenedView;
 use super::{ArrivalRoute, IngestBatch, IngestOutcome, ReceiveError, ReceivedEnvelope};
 use crate::catalog::superseded::DeliveredSuccessor;
 
@@ -22,10 +22,13 @@ impl IngestBatch<'_> {
 
         // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
         let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
+
         if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
             let object = self.prepare_successor(received, &share)?;
             DeliveredSuccessor { object, marking: share.marking.clone() }.record(&self.ingest.store)?;
         }
+
+        // A version replaces the earlier ones even if it is not admitted.
         if matches!(outcome, Ok(IngestOutcome::Held)) {
             // Derived objects are examined once the batch has stored it.
             let successor = self.prepare_successor(received, &share)?;
@@ -33,6 +36,8 @@ impl IngestBatch<'_> {
         } else if matches!(outcome, Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull)) {
             self.supersede_by(received, &share)?;
         }
+
+        // Versions can arrive out of order. One that is superseded already needs no review.
         if let Some(object) = &mut decided.object
             && self.ingest.withdrawals.hide_if_superseded(&mut object.record)?
         {

@@ -85,7 +85,7 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
     assert_eq!(take(ingest, duplicate).unwrap(), IngestOutcome::Admitted);
     ingest.store.envelopes.erase_envelope(&erased).unwrap();
 
-    let taken: Vec<IngestOutcome> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
+    let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [IngestOutcome::Admitted, IngestOutcome::Known, IngestOutcome::Known]);
     assert_eq!(ingest.received.load(Ordering::Relaxed), 3);
 }
@@ -192,6 +192,16 @@ async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
     let opened =
         slice::DecryptedSlice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
     ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
-    let taken: Vec<IngestOutcome> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
+    let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [IngestOutcome::Refused, IngestOutcome::Admitted]);
+}
+
+fn admit_and_commit(
+    ingest: &IngestService,
+    decrypted: slice::DecryptedSlice<'_>,
+) -> Vec<Result<IngestOutcome, ReceiveError>> {
+    let mut batch = IngestBatch::new(ingest);
+    let results = decrypted.decide_admission(&mut batch);
+    batch.settle().unwrap();
+    results
 }

@@ -16,7 +16,7 @@ use cresset_tasks::block_in_place;
 use tokio::task::yield_now;
 
 use super::IngestService;
-use super::open::is_excluded;
+use super::keys::is_excluded;
 
 /// Cursor that is set once [`revisit_refusals`] has finished.
 const REVISITED: &str = "receive/refusals-revisited";
@@ -54,27 +54,42 @@ pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
     }
 }
 
+/// Searches all logs for objects that an earlier release refused as invalid or never opened, and queues them again.
 async fn revisit(ingest: &IngestService) -> Result<(), StoreError> {
     // Read the queued receipts before the log, so that a receipt which is logged meanwhile is not missed.
-    block_in_place(|| {
-        let queued = ingest.store.queues.statements(usize::MAX)?;
-        let mut queued = queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SLOT_AUDIT_BYTES_MAX).ok());
-        queued.try_for_each(|statement| reopen_if_invalid(ingest, &statement))
-    })?;
+    block_in_place(|| revisit_queued_receipts(ingest))?;
+
     let roster = ingest.membership.snapshot().roster.clone();
     for log in ingest.store.logs.logs()?.into_iter().map(|log| log.id) {
         let is_own = roster.hub_by_log(&log).is_some_and(|hub| hub.id == ingest.me);
         let size = ingest.store.logs.log_size(&log)?.0;
+
         for first in (0..size).step_by(PAGE) {
-            block_in_place(|| {
-                let entries = ingest.store.logs.entries(&log, first..size.min(first + PAGE as u64))?;
-                (first..).map(LeafIndex).zip(&entries).try_for_each(|(index, entry)| match is_own {
-                    true => revisit_slot(ingest, &log, index),
-                    false => queue_if_unopened(ingest, &log, index, entry),
-                })
+            block_in_place(|| -> Result<(), StoreError> {
+                let end = size.min(first + PAGE as u64);
+                let entries = ingest.store.logs.entries(&log, first..end)?;
+                for (index, entry) in (first..).map(LeafIndex).zip(&entries) {
+                    // This hub's logs have its receipts, and the other logs have the envelopes.
+                    if is_own {
+                        revisit_slot(ingest, &log, index)?;
+                    } else {
+                        queue_if_unopened(ingest, &log, index, entry)?;
+                    }
+                }
+                Ok(())
             })?;
+
             // Lets a stopping node cancel the search.
             yield_now().await;
+        }
+    }
+    Ok(())
+}
+
+fn revisit_queued_receipts(ingest: &IngestService) -> Result<(), StoreError> {
+    for (_, bytes) in ingest.store.queues.statements(usize::MAX)? {
+        if let Ok(statement) = codec::decode(&bytes, SLOT_AUDIT_BYTES_MAX) {
+            reopen_if_invalid(ingest, &statement)?;
         }
     }
     Ok(())
@@ -113,12 +128,14 @@ fn queue_if_unopened(ingest: &IngestService, log: &LogId, index: LeafIndex, entr
     {
         return Ok(());
     }
+
     if let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log)
         && let Addressing::Audience { audience } | Addressing::Grant { audience, .. } = &header.terms().addressing
         && is_excluded(ingest, log, audience)?
     {
         return Ok(());
     }
+
     store.queues.put_inbox(&[(*log, index, InboxEntry::new(InboxWaitReason::Envelope))])
 }
 

@@ -22,23 +22,35 @@ pub(crate) struct HistoryRequest {
 pub(super) fn requests(chain: &RosterChain, groups: &BTreeMap<GroupId, GroupDocument>) -> Vec<HistoryRequest> {
     let current = chain.effective();
     let rosters = chain.in_force();
+
     let mut admitted = BTreeMap::<_, BTreeSet<HubId>>::new();
-    let mut of_groups = BTreeMap::new();
-    for (before, roster) in rosters.iter().zip(rosters.iter().skip(1)).filter(|(before, _)| !before.hubs().is_empty()) {
+    let mut group_requests = BTreeMap::new();
+    for (previous, roster) in rosters.iter().zip(rosters.iter().skip(1)) {
+        if previous.hubs().is_empty() {
+            continue;
+        }
         let version = roster.version();
+
+        // Hubs that joined in the same version, with history from the same date, share one request.
         for grant in &current.extensions().history {
-            if before.hub(&grant.hub).is_none() && roster.hub(&grant.hub).is_some() {
+            if previous.hub(&grant.hub).is_none() && roster.hub(&grant.hub).is_some() {
                 admitted.entry((version, grant.from)).or_default().insert(grant.hub);
             }
         }
-        let named = roster.extensions().history_groups.iter().filter(|id| before.group(id).is_some());
+
+        // A later grant for a group replaces the earlier one.
+        let named = roster.extensions().history_groups.iter().filter(|id| previous.group(id).is_some());
         for group in named.filter_map(|id| groups.get(id)) {
             let hubs = current.hubs().iter().filter(|hub| group.has_member(hub)).map(|hub| hub.id).collect();
-            of_groups
-                .insert(group.id, HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs });
+            let request = HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs };
+            group_requests.insert(group.id, request);
         }
     }
-    let general =
-        admitted.into_iter().map(|((version, since), hubs)| HistoryRequest { group: None, version, since, hubs });
-    general.chain(of_groups.into_values()).collect()
+
+    let mut all_requests = Vec::new();
+    for ((version, since), hubs) in admitted {
+        all_requests.push(HistoryRequest { group: None, version, since, hubs });
+    }
+    all_requests.extend(group_requests.into_values());
+    all_requests
 }

@@ -2,6 +2,7 @@
 //!
 //! `Membership` alone accepts rosters and suspensions. Other code reads an atomically swapped snapshot and subscribes to changes.
 
+mod accept;
 mod block;
 pub mod first_contact;
 pub(crate) mod history;
@@ -17,7 +18,7 @@ use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_network::{PeerRosterState, transport};
 use cresset_protocol::ids::{HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSION_INTERVAL_SECONDS};
-use cresset_protocol::membership::chain::{ChainError, RosterAcceptance, RosterChain};
+use cresset_protocol::membership::chain::{ChainError, RosterChain};
 use cresset_protocol::membership::roster::{GroupDocument, HubEntry, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::membership::suspension::{
@@ -57,36 +58,47 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Starts from the chain on disk.
+    /// Loads and verifies the stored rosters, suspensions and restrictions, and builds the first snapshot. Fails
+    /// unless the roster in force lists this hub.
     pub fn open(
         me: HubId,
         data_dir: DataDir,
         root: Vec<u8>,
         keys: Vec<(KeyPeriod, EncryptionKeyPair)>,
-        kept: Vec<GroupDocument>,
+        known_groups: Vec<GroupDocument>,
         now: UnixSeconds,
     ) -> Result<Self, MembershipError> {
-        let kept = kept.into_iter().map(|document| (document.id, document)).collect();
+        let known_groups = known_groups.into_iter().map(|document| (document.id, document)).collect();
         let keys: EncryptionKeys = keys.into_iter().map(|(period, pair)| (period, Arc::new(pair))).collect();
+
         let chain = data_dir.chain(LATER, &Verifier)?;
         let roster = chain.effective();
         // Fail even if a conflicting roster lists this hub: no peer would connect, so the start-up check could not run.
         if roster.hub(&me).is_none() {
             return Err(MembershipError::NotListed(roster.version()));
         }
-        let state =
-            StoredMembership { suspensions: suspensions_on_disk(&data_dir, &chain)?, brake: data_dir.brake()?, chain };
+
+        let suspensions = suspensions_on_disk(&data_dir, &chain)?;
+        let state = StoredMembership { suspensions, brake: data_dir.brake()?, chain };
         let root = CertificateDer::from(root);
         let revocations = Arc::new(revocation::load(&data_dir));
-        let snapshot = read(&me, &keys, &kept, &state, now);
-        let (transport, _) = watch::channel(Arc::new(for_transport(&me, &state.chain, &snapshot, &root, revocations)?));
-        let (snapshot, _) = watch::channel(Arc::new(snapshot));
-        let keys = RwLock::new(keys);
-        let state = Mutex::new(state);
-        let agreeing = Mutex::default();
-        let unsupported = Mutex::default();
-        let importing = Mutex::default();
-        Ok(Self { me, data_dir, root, keys, state, snapshot, transport, agreeing, unsupported, importing })
+
+        // The hub's services and its transport each watch their own view of that state.
+        let snapshot = read(&me, &keys, &known_groups, &state, now);
+        let transport = for_transport(&me, &state.chain, &snapshot, &root, revocations)?;
+
+        Ok(Self {
+            me,
+            data_dir,
+            root,
+            keys: RwLock::new(keys),
+            state: Mutex::new(state),
+            snapshot: watch::Sender::new(Arc::new(snapshot)),
+            transport: watch::Sender::new(Arc::new(transport)),
+            agreeing: Mutex::default(),
+            unsupported: Mutex::default(),
+            importing: Mutex::default(),
+        })
     }
 
     /// The newest snapshot.
@@ -150,10 +162,10 @@ impl Membership {
         self.transport.send_replace(Arc::new(transport));
     }
 
-    /// The first roster version with a hub entry that satisfies `is_it`. Used to tell which of two keys is newer.
-    pub(crate) fn listed_since(&self, is_it: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
+    /// The first roster version with a hub entry that satisfies `predicate`. Used to tell which of two keys is newer.
+    pub(crate) fn listed_since(&self, predicate: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
         let chain = &self.state.lock().chain;
-        chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())
+        chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&predicate)).map(|roster| roster.version())
     }
 
     pub(crate) fn has_roster_conflict(&self) -> bool {
@@ -170,8 +182,8 @@ impl Membership {
     }
 
     /// Adds keys for further periods. They must be on disk already.
-    pub(crate) fn add_encryption_keys(&self, made: impl IntoIterator<Item = (KeyPeriod, Arc<EncryptionKeyPair>)>) {
-        self.keys.write().extend(made);
+    pub(crate) fn add_encryption_keys(&self, new_keys: impl IntoIterator<Item = (KeyPeriod, Arc<EncryptionKeyPair>)>) {
+        self.keys.write().extend(new_keys);
     }
 
     /// Forgets the key of a period. It must be deleted from disk already.
@@ -243,118 +255,71 @@ impl Membership {
         chain.check_first_contact(&named, now)
     }
 
-    /// Verifies and accepts rosters in order, up to the first refusal; the ones before it may prove a conflict. They
-    /// are durable before the new snapshot is visible. Returns whether any was new.
-    pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
-        let mut state = self.state.lock();
-        let mut next = state.clone();
-        let mut newer = false;
-        let mut refused = None;
-        for signed in rosters {
-            match next.chain.accept(signed, now, &Verifier) {
-                Ok(RosterAcceptance::Known) => {}
-                Ok(RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster)) => {
-                    log_rescue(&roster);
-                    if roster.extensions().root.is_some() {
-                        tracing::warn!(
-                            version = roster.version().0,
-                            "the old root and the officers have replaced the root key"
-                        );
-                    }
-                    newer = true;
-                }
-                Ok(RosterAcceptance::Twin(_)) => {
-                    tracing::error!(
-                        "two valid rosters of one version: if it is the newest, no newer rights are given until officers resolve it"
-                    );
-                    // A conflict in an older version changes nothing, however often it is sent.
-                    newer |= digests(&next.chain).ne(digests(&state.chain));
-                }
-                Err(error) => {
-                    refused = Some(error);
-                    break;
-                }
-            }
-        }
-        let outcome = refused.map_or(Ok(newer), |error| Err(error.into()));
-        if !newer {
-            return outcome;
-        }
-        // Suspensions by an officer whose keys changed no longer count.
-        let StoredMembership { chain, suspensions, .. } = &mut next;
-        suspensions.retain(|suspension| suspension.signed().verify(chain, LATER, &Verifier).is_ok());
-        let version = next.chain.effective().version();
-        let views = self.views(&next, now);
-        *self.unsupported.lock() = match views {
-            Err(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(min),
-            _ => None,
-        };
-        let views = views?;
-        // Store the chain before it grants any right.
-        self.data_dir.set_chain(&next.chain)?;
-        self.put(&mut state, next, views);
-        tracing::info!(version = version.0, "roster accepted");
-        outcome
-    }
-
-    /// Verifies and accepts officers' suspensions. A refused one does not block the others.
+    /// Verifies and applies officers' suspensions of hubs. A refused one does not block the others: the first
+    /// refusal is returned after all valid ones are in force.
     pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
         next.suspensions.retain(|known| !is_forgotten(known, now));
+
         let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
-        let mut taken = Vec::new();
-        let mut refused = None;
+        let mut accepted = Vec::new();
+        let mut first_refusal = None;
         for statement in statements.iter().filter(|statement| !known.contains(statement)) {
-            let verified = statement.verify(&next.chain, now, &Verifier);
-            match verified.and_then(|verified| {
-                // An expired suspension changes nothing, and repeating it must not cause writes.
-                let changes = verified.is_news(now) && next.suspensions.accept(verified.clone())?;
-                Ok((changes, verified))
-            }) {
-                Ok((false, _)) => {}
-                Ok((true, suspension)) => {
+            match add_suspension(&mut next, statement, now) {
+                Ok(Some(suspension)) => {
                     log_suspension(&suspension, now);
-                    taken.push(suspension.signed().clone());
+                    accepted.push(suspension.signed().clone());
                 }
-                Err(error) => refused = refused.or(Some(error)),
+                Ok(None) => {}
+                Err(error) => first_refusal = first_refusal.or(Some(error)),
             }
         }
-        if !taken.is_empty() {
-            let kept: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
+
+        if !accepted.is_empty() {
+            let current: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
             let views = self.views(&next, now)?;
+
+            // Apply before storing: a suspension must take effect even if the disk fails.
             self.put(&mut state, next, views);
-            self.data_dir.set_suspensions(&kept).map_err(MembershipError::NotKept)?;
-            self.data_dir.add_past_suspensions(&taken)?;
+            self.data_dir.set_suspensions(&current).map_err(MembershipError::NotKept)?;
+            self.data_dir.add_past_suspensions(&accepted)?;
         }
-        refused.map_or(Ok(()), |error| Err(error.into()))
+
+        match first_refusal {
+            Some(error) => Err(error.into()),
+            None => Ok(()),
+        }
     }
 
     /// Changes the operators' restrictions. The change applies even if it cannot be stored, because it may be an emergency.
     pub fn order<T>(
         &self,
         now: UnixSeconds,
-        order: impl FnOnce(&mut OperatorRestrictions) -> T,
+        update: impl FnOnce(&mut OperatorRestrictions) -> T,
     ) -> Result<T, MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
-        let answer = order(&mut next.brake);
+        let result = update(&mut next.brake);
+
         let views = self.views(&next, now)?;
-        let brake = next.brake.clone();
+        let restrictions = next.brake.clone();
         self.put(&mut state, next, views);
-        self.data_dir.set_brake(&brake).map_err(MembershipError::NotKept)?;
-        Ok(answer)
+        self.data_dir.set_brake(&restrictions).map_err(MembershipError::NotKept)?;
+        Ok(result)
     }
 
     /// Ends expired suspensions, and drops those that no longer need to be passed on.
     pub(crate) fn expire_suspensions(&self, now: UnixSeconds) {
         // A slow write holds the lock. Try again on the next tick, without blocking the caller.
         let Some(mut state) = self.state.try_lock() else { return };
-        let shown = self.snapshot();
-        let news = state.suspensions.iter().filter(|one| one.is_news(now)).count();
-        if state.barred(now) == shown.barred && news == shown.suspensions.len() {
+
+        let snapshot = self.snapshot();
+        let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now)).count();
+        if state.barred(now) == snapshot.barred && news == snapshot.suspensions.len() {
             return;
         }
+
         let same = state.clone();
         match self.views(&same, now) {
             Ok(views) => self.put(&mut state, same, views),
@@ -397,8 +362,21 @@ pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Su
     Ok(suspensions)
 }
 
-fn digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {
-    chain.iter().map(|roster| roster.digest())
+/// Verifies a suspension and adds it to `state`. Returns `None` if it changes nothing.
+fn add_suspension(
+    state: &mut StoredMembership,
+    statement: &SignedSuspension,
+    now: UnixSeconds,
+) -> Result<Option<VerifiedSuspension>, SuspensionError> {
+    let suspension = statement.verify(&state.chain, now, &Verifier)?;
+
+    // An expired suspension changes nothing, and repeating it must not cause writes.
+    if !suspension.is_news(now) {
+        return Ok(None);
+    }
+
+    let is_new = state.suspensions.accept(suspension.clone())?;
+    Ok(is_new.then_some(suspension))
 }
 
 /// Whether a suspension is too old to stop the officer from issuing another.
@@ -414,14 +392,6 @@ fn log_suspension(suspension: &VerifiedSuspension, now: UnixSeconds) {
         tracing::warn!(hub = %body.hub, officer = body.role, until, reason, "an officer suspends a hub");
     } else {
         tracing::info!(hub = %body.hub, officer = body.role, "a suspension is lifted");
-    }
-}
-
-fn log_rescue(roster: &VerifiedRoster) {
-    if roster.signed().rescue.is_some() {
-        let version = roster.version();
-        let digest = roster.digest();
-        tracing::error!(%version, %digest, "the officers were replaced by hubs and the root key, without the officers' quorum; if you did not expect this, call other hubs");
     }
 }
 

@@ -39,7 +39,9 @@ pub(super) struct StoredRevocationEntry {
 /// Loads the stored revocations. An unusable list counts as empty.
 pub fn load(data_dir: &DataDir) -> Revocations {
     match kept(data_dir) {
-        Ok(Some(kept)) => Revocations::new(kept.entries.into_iter().map(|one| (Serial::new(&one.serial), one.last))),
+        Ok(Some(stored)) => {
+            Revocations::new(stored.entries.into_iter().map(|entry| (Serial::new(&entry.serial), entry.last)))
+        }
         Ok(None) => Revocations::default(),
         Err(error) => {
             tracing::warn!(%error, "the revocation list cannot be read; import it again");
@@ -50,12 +52,13 @@ pub fn load(data_dir: &DataDir) -> Revocations {
 
 /// When the next list is due; `None` without a list.
 pub fn next_update(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> {
-    let kept = kept(data_dir).ok().flatten()?;
-    Some(read(data_dir, &kept.list, now).ok()?.next_update)
+    let Ok(Some(stored)) = kept(data_dir) else { return None };
+    Some(read(data_dir, &stored.list, now).ok()?.next_update)
 }
 
 pub(super) fn kept(data_dir: &DataDir) -> Result<Option<StoredRevocations>, RevocationError> {
-    Ok(data_dir.revocations(KEPT_BYTES_MAX)?.map(|bytes| codec::decode(&bytes, KEPT_BYTES_MAX)).transpose()?)
+    let Some(bytes) = data_dir.revocations(KEPT_BYTES_MAX)? else { return Ok(None) };
+    Ok(Some(codec::decode(&bytes, KEPT_BYTES_MAX)?))
 }
 
 pub(super) fn read(data_dir: &DataDir, der: &[u8], now: UnixSeconds) -> Result<RevocationList, RevocationError> {

@@ -116,25 +116,35 @@ impl MembershipSnapshot {
     }
 }
 
-/// Builds the snapshot. A known group document is reused, since its key may have been destroyed.
+/// Builds the snapshot of the membership that is in force at `now`, with the sharing groups that this hub can read.
 pub(super) fn read(
     me: &HubId,
     keys: &EncryptionKeys,
-    known: &BTreeMap<GroupId, GroupDocument>,
+    known_groups: &BTreeMap<GroupId, GroupDocument>,
     state: &StoredMembership,
     now: UnixSeconds,
 ) -> MembershipSnapshot {
     let roster = state.chain.effective();
+
     let mut groups = BTreeMap::new();
     for entry in &roster.body().groups {
-        let same = known.get(&entry.id).filter(|document| document.commitment() == entry.commitment);
-        match same.map_or_else(|| open(me, keys, &roster, entry), |document| Ok(Some(document.clone()))) {
-            Ok(document) => groups.extend(document.map(|document| (document.id, document))),
+        // Reuse a document that has not changed, since the key that decrypts it may have been destroyed.
+        let document = match known_groups.get(&entry.id) {
+            Some(known) if known.commitment() == entry.commitment => Ok(Some(known.clone())),
+            _ => open(me, keys, &roster, entry),
+        };
+
+        match document {
+            Ok(Some(document)) => {
+                groups.insert(document.id, document);
+            }
+            Ok(None) => {}
             Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
         }
     }
+
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
-    let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
+    let suspensions = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
     MembershipSnapshot {
         directory: Arc::new(directory),
         history: history::requests(&state.chain, &groups),
@@ -142,7 +152,7 @@ pub(super) fn read(
         associates: state.chain.associates(),
         barred: state.barred(now),
         stopped: state.brake.releases.clone(),
-        suspensions: news.map(|suspension| suspension.signed().clone()).collect(),
+        suspensions: suspensions.map(|suspension| suspension.signed().clone()).collect(),
         taken_out: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
         importers: importers(&state.chain),
         roster,
@@ -161,9 +171,9 @@ fn open(
     roster: &VerifiedRoster,
     entry: &GroupEntry,
 ) -> Result<Option<GroupDocument>, GroupError> {
-    let sealed_at = SealedDocument::parse(&entry.document).map(|sealed| sealed.sealed_at);
-    let period = sealed_at.ok().and_then(|at| roster.encryption_key_at(me, at)).map(|key| key.period);
-    let Some(pair) = period.and_then(|period| keys.get(&period)) else { return Ok(None) };
+    let Ok(sealed) = SealedDocument::parse(&entry.document) else { return Ok(None) };
+    let Some(key) = roster.encryption_key_at(me, sealed.sealed_at) else { return Ok(None) };
+    let Some(pair) = keys.get(&key.period) else { return Ok(None) };
     open_group_document(roster.body(), &roster.consortium(), entry, &StanzaRecipient::Hub(*me), pair)
 }
 
@@ -178,6 +188,7 @@ pub(super) fn for_transport(
     let membership = transport::Membership::of_chain(chain, root)?
         .with_former_keys(chain.in_force().into_iter().map(|roster| roster.body()))
         .with_revocations(revocations);
+
     let is_out = !snapshot.may_receive(me);
     Ok(membership.restrict(|member| match (member.status, snapshot.barred.get(&member.hub)) {
         (HubStatus::Active | HubStatus::Suspended, Some(HubBlockReason::Blocked(_))) => HubStatus::Removed,

@@ -224,7 +224,8 @@ fn a_refused_suspension_keeps_back_no_other() {
     let mut forged = scene.sign_suspension(scene.suspension(scene.me));
     forged.signatures = sign_by_stranger(&scene);
     let good = scene.sign_suspension(scene.suspension(scene.other));
-    assert!(membership.accept_suspensions(&[forged, good], NOW).is_err());
+    let result = membership.accept_suspensions(&[forged, good], NOW);
+    assert!(matches!(result, Err(MembershipError::Suspension(SuspensionError::BadSignature(_)))));
     assert_eq!(standing(&membership, &scene.other), SUSPENDED);
     assert_eq!(standing(&membership, &scene.me).0, HubStatus::Active);
 }
@@ -322,7 +323,7 @@ fn a_twin_is_kept_though_its_successor_is_refused() {
     let mut theirs = after(&scene.listed);
     theirs.hubs.iter_mut().filter(|hub| hub.id == scene.other).for_each(|hub| hub.status = HubStatus::Removed);
     let history = [&scene.listed, &theirs, &after(&theirs)].map(|body| scene.sign_roster(body));
-    assert!(membership.accept(&history, NOW).is_err());
+    assert!(matches!(membership.accept(&history, NOW), Err(MembershipError::Roster(RosterError::UnresolvedTwin(_)))));
     for membership in [membership, scene.open(NOW)] {
         assert_eq!(membership.snapshot().roster.version(), RosterVersion(1));
         assert_eq!(standing(&membership, &scene.other), SUSPENDED);

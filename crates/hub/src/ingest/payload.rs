@@ -1,0 +1,216 @@
+//! Verifies the decrypted content of an envelope: a view, a patch or a contact card.
+
+use std::fmt::Display;
+use std::io::{self, BufRead, Read, Write};
+
+use cresset_crypto::envelope::{ObjectKey, OpenError, OpenedEnvelope};
+use cresset_protocol::codec;
+use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
+use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, is_patch};
+use cresset_protocol::object::proven::ViewDigest;
+use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
+use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError, compressed};
+use cresset_provenance::StoreError;
+use cresset_provenance::large::NewPayload;
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+
+use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
+use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, checks};
+use crate::catalog::stored_view;
+
+/// Verifies a decrypted payload against its publication record, or sets it aside if it is a patch.
+///
+/// With its `key`, the envelope is relayed from the stored view instead of being stored too. The view is also
+/// written to `tee`.
+pub(super) fn verify_payload(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    opened: OpenedEnvelope<impl Read>,
+    key: Option<ObjectKey>,
+    tee: &mut dyn Write,
+) -> Result<DecryptionOutcome, ReceiveError> {
+    let OpenedEnvelope { opening, mut payload } = opened;
+    let share = match PublishShare::from_bytes(&opening.share) {
+        Ok(share) => share,
+        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => {
+            return Ok(unreadable_outcome("record", opening));
+        }
+        Err(PublishShareError::Kind(_)) => return Ok(unreadable_outcome("record", opening)),
+        Err(error) => return Ok(invalid_outcome(&error, opening)),
+    };
+
+    // The first bytes tell a patch or a compressed view from a plain one.
+    let has_patch = received.leaf.kind == LeafKind::Publish && is_patch(payload.fill_buf().map_err(OpenError::from)?);
+    let is_compressed = payload.fill_buf().map_err(OpenError::from)?.starts_with(&compressed::PREFIX);
+
+    // Only a plain view can reproduce its envelope, so only that is stored with the key.
+    let source = if let ReceivedBody::Expanded(.., whole) = &received.body {
+        ViewSource { len: whole.len() as u64, reader: Box::new(whole.as_slice()), key: None }
+    } else if has_patch {
+        let waiting = WaitingPatch { object: object_ref(received, &share), marking: share.marking, failure: None };
+        return parse_patch(waiting, OpenedEnvelope { opening, payload });
+    } else if is_compressed {
+        if payload.len() > *compressed::VIEW_BYTES.end() {
+            return Ok(DecryptionOutcome::Invalid("a compressed view that is too large".to_owned(), opening));
+        }
+        match compressed::decompress(payload.into_vec()?.as_slice()) {
+            Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
+            Err(error) => return Ok(view_error_outcome(error, opening)),
+        }
+    } else {
+        ViewSource { len: payload.len(), reader: Box::new(payload), key }
+    };
+
+    verify_and_spool(ingest, received, &share, opening, source, tee)
+}
+
+/// The bytes of a whole, uncompressed view.
+struct ViewSource<'a> {
+    len: u64,
+    reader: Box<dyn Read + 'a>,
+    /// The key with which these bytes encrypt to their envelope again.
+    key: Option<ObjectKey>,
+}
+
+/// Verifies a view against the Merkle root in `share`, and spools it to the store in the same pass. The spooled copy is
+/// discarded if the object is refused.
+fn verify_and_spool(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    share: &PublishShare,
+    opening: Opening,
+    source: ViewSource<'_>,
+    tee: &mut dyn Write,
+) -> Result<DecryptionOutcome, ReceiveError> {
+    let mut spool = ingest.store.objects.view_writer(&object_ref(received, share))?;
+    stored_view::write_front(&opening.share, source.len, &mut spool).map_err(StoreError::of_stream)?;
+
+    let mut reader = CopyingReader { from: source.reader, to: &mut spool, tee, fault: None };
+    let verification = ingest.catalog.proven.read_new_digested(&mut reader, share);
+
+    // A failed write also ends the verification, but must not count against the view.
+    if let Some(fault) = reader.fault {
+        return Err(fault.into());
+    }
+    let (view, digest) = match verification {
+        Ok(verified) => verified,
+        Err(ReadError::View(error)) => return Ok(view_error_outcome(error, opening)),
+        Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
+    };
+
+    // Admission acts on these results. They are computed here, where envelopes are handled in parallel.
+    let format_fault = checks::format_error(&ingest.catalog.formats, &view);
+    let classified = checks::classification(&view);
+    let payload = spool.finish(view.units(), source.key.as_ref().map(|key| (key, source.len)))?;
+    let object = build_object(ingest, received, &view, payload, digest);
+
+    let opened = OpenedView { view, object, opening, format_fault, classified, erased: ErasedValues::Absent };
+    Ok(DecryptionOutcome::View(Box::new(opened)))
+}
+
+fn parse_patch(waiting: WaitingPatch, opened: OpenedEnvelope<impl Read>) -> Result<DecryptionOutcome, ReceiveError> {
+    let OpenedEnvelope { opening, payload } = opened;
+    if payload.len() > PATCH_BYTES_MAX as u64 {
+        return Ok(DecryptionOutcome::Invalid(format!("a patch of more than {PATCH_BYTES_MAX} bytes"), opening));
+    }
+
+    Ok(match Patch::from_bytes(payload.into_vec()?.as_slice()) {
+        Ok(patch) if patch.base.version < waiting.object.version && patch.base.index < waiting.object.index => {
+            DecryptionOutcome::Patch(Box::new(waiting), Box::new(patch))
+        }
+        Ok(_) => DecryptionOutcome::Invalid("a patch whose base does not precede it".to_owned(), opening),
+        Err(error) if error.is_unknown_content() => unreadable_outcome("patch", opening),
+        Err(error) => DecryptionOutcome::Invalid(format!("invalid patch: {error}"), opening),
+    })
+}
+
+/// Builds the catalog record and the index entries of a verified view, without storing them.
+fn build_object(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    view: &VerifiedView,
+    payload: NewPayload,
+    digest: ViewDigest,
+) -> Result<NewObject, ReceiveError> {
+    let snapshot = ingest.membership.snapshot();
+    let origin = snapshot.roster.hub_by_log(&received.log).ok_or(ReceiveError::UnknownLog(received.log))?;
+
+    let share = view.share();
+    let record = ObjectRecord {
+        object: object_ref(received, share),
+        origin: origin.id,
+        // Admission sets the final status and time.
+        standing: ObjectStatus::Held,
+        stored: ingest.log.now(),
+        object_root: share.object_root,
+        header: Some(received.digest()),
+        format: share.media_type.clone(),
+        title: String::new(),
+        marking: codec::encode(&share.marking),
+        units: view.units().len() as u64,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: share.retention,
+    };
+
+    Ok(ingest.catalog.new_object(record, view.units(), payload, Some(digest))?)
+}
+
+const fn object_ref(received: &ReceivedEnvelope, share: &PublishShare) -> ObjectRef {
+    ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index }
+}
+
+/// Content that a later software version may understand is unreadable. Any other fault makes the view invalid.
+fn view_error_outcome(error: ViewError, opening: Opening) -> DecryptionOutcome {
+    match error {
+        ViewError::Codec(error) if error.is_unknown_content() => unreadable_outcome("view", opening),
+        error => invalid_outcome(&error, opening),
+    }
+}
+
+fn invalid_outcome(error: &dyn Display, opening: Opening) -> DecryptionOutcome {
+    DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening)
+}
+
+fn unreadable_outcome(part: &str, opening: Opening) -> DecryptionOutcome {
+    DecryptionOutcome::Unreadable(format!("unknown kind or field in its {part}"), Some(opening))
+}
+
+/// Copies what is read, and keeps write errors apart from errors of the payload.
+struct CopyingReader<'w, R> {
+    from: R,
+    to: &'w mut dyn Write,
+    tee: &'w mut dyn Write,
+    fault: Option<StoreError>,
+}
+
+impl<R: Read> Read for CopyingReader<'_, R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(out)?;
+        let bytes = out.get(..read).unwrap_or_default();
+        if let Err(error) = self.to.write_all(bytes).and_then(|()| self.tee.write_all(bytes)) {
+            self.fault = Some(StoreError::of_stream(error));
+            return Err(io::ErrorKind::Other.into());
+        }
+        Ok(read)
+    }
+}
+
+/// Parses a contact card. Errors never quote its content.
+pub(super) fn parse_contact_card(opened: OpenedEnvelope<impl Read>) -> Result<DecryptionOutcome, ReceiveError> {
+    let OpenedEnvelope { opening, payload } = opened;
+    if payload.len() > CONTACTS_BYTES_MAX as u64 {
+        return Ok(DecryptionOutcome::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opening));
+    }
+
+    let card = payload.into_vec()?;
+    let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
+    Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
+        Ok(issued) => DecryptionOutcome::Contacts(issued, card, opening),
+        Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable_outcome("contact card", opening),
+        Err(error) => DecryptionOutcome::Invalid(error.to_string(), opening),
+    })
+}

@@ -1,0 +1,143 @@
+//! Accepting a roster, the signed list of a consortium's hubs, keys and officers. The entry is [`Membership::accept`].
+//!
+//! See `protocol-spec/05-membership.md`, 5.3 to 5.5. It does not matter who brings a roster: only its signatures count.
+//!
+//! # Steps
+//!
+//! 1. Verify each roster with [`RosterChain::accept`], and add it to a copy of the chain. Stop at the first refusal.
+//! 2. Drop the suspensions that the officers now in force have not signed.
+//! 3. Derive the snapshots from which the hub and its transport learn who may connect and receive.
+//! 4. Store the chain.
+//! 5. Put the new state in force, and notify its subscribers.
+//!
+//! # What is refused
+//!
+//! - A roster that is malformed, belongs to another consortium, does not follow a known version, or is dated before its
+//!   predecessor or in the future.
+//! - One with an invalid signature, or without a quorum of its predecessor's officers. The exception is a *rescue*, in
+//!   which a majority of the hubs and the root key replace the officers. It is logged as an error, so that people notice.
+//! - One that rewrites the past: it omits a hub, changes past keys of a log, brings back a removed hub, or replaces the
+//!   root key without a handover.
+//! - A valid chain that the transport cannot use, for example because it demands a wire version that this build lacks.
+//!
+//! # Invariants
+//!
+//! - A roster grants nothing before it is on disk. If step 3 or 4 fails, the old state stays in force.
+//! - Valid rosters before a refused one are kept, because they may prove a conflict.
+//! - Two valid rosters of the newest version (*twins*) are both kept. Until the officers resolve the conflict, the version
+//!   before them is in force, and a hub that either does not list as active is suspended.
+//! - A known roster changes nothing, and causes no write.
+
+use cresset_crypto::Verifier;
+use cresset_network::transport;
+use cresset_protocol::ids::{RosterDigest, UnixSeconds};
+use cresset_protocol::membership::chain::{RosterAcceptance, RosterChain};
+use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::membership::verify::RosterError;
+
+use super::{LATER, Membership, MembershipError};
+
+impl Membership {
+    /// Verifies rosters in order, and puts the valid ones in force. Returns whether any was new.
+    ///
+    /// The first refusal is returned as the error, after the rosters before it have been accepted.
+    pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
+        let mut state = self.state.lock();
+
+        // 1. Verify the rosters on a copy, so that a failure below changes nothing.
+        let mut next = state.clone();
+        let extension = extend_chain(&mut next.chain, &state.chain, rosters, now);
+        if !extension.has_changed {
+            return extension.into_result();
+        }
+
+        // 2. Suspensions by an officer whose keys changed no longer count.
+        next.suspensions.retain(|suspension| suspension.signed().verify(&next.chain, LATER, &Verifier).is_ok());
+
+        // 3. Derive who may connect and receive. This fails if the transport cannot use the roster.
+        let snapshots = self.views(&next, now);
+        self.record_unsupported_version(snapshots.as_ref().err());
+        let snapshots = snapshots?;
+
+        // 4. Store the chain before it grants any right.
+        self.data_dir.set_chain(&next.chain)?;
+
+        // 5. Put it in force.
+        let version = next.chain.effective().version();
+        self.put(&mut state, next, snapshots);
+        tracing::info!(version = version.0, "roster accepted");
+
+        extension.into_result()
+    }
+
+    /// Remembers whether the last roster failed for its wire version, so that operators can be told to upgrade.
+    fn record_unsupported_version(&self, error: Option<&MembershipError>) {
+        *self.unsupported.lock() = match error {
+            Some(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(*min),
+            _ => None,
+        };
+    }
+}
+
+/// The result of adding rosters to a chain.
+struct ChainExtension {
+    has_changed: bool,
+    /// Why a roster was refused. Those after it were not examined.
+    refusal: Option<RosterError>,
+}
+
+impl ChainExtension {
+    fn into_result(self) -> Result<bool, MembershipError> {
+        match self.refusal {
+            Some(error) => Err(error.into()),
+            None => Ok(self.has_changed),
+        }
+    }
+}
+
+/// Verifies rosters and adds them to `chain`, which begins as a copy of `original`. Stops at the first refusal.
+fn extend_chain(
+    chain: &mut RosterChain,
+    original: &RosterChain,
+    rosters: &[SignedRoster],
+    now: UnixSeconds,
+) -> ChainExtension {
+    let mut has_changed = false;
+
+    for signed in rosters {
+        match chain.accept(signed, now, &Verifier) {
+            Ok(RosterAcceptance::Known) => {}
+            Ok(RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster)) => {
+                log_authority_changes(&roster);
+                has_changed = true;
+            }
+            Ok(RosterAcceptance::Twin(_)) => {
+                tracing::error!(
+                    "two valid rosters of one version: if it is the newest, no newer rights are given until officers resolve it"
+                );
+                // A conflict in an older version changes nothing, however often it is sent.
+                has_changed |= roster_digests(chain).ne(roster_digests(original));
+            }
+            Err(error) => return ChainExtension { has_changed, refusal: Some(error) },
+        }
+    }
+
+    ChainExtension { has_changed, refusal: None }
+}
+
+fn roster_digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {
+    chain.iter().map(|roster| roster.digest())
+}
+
+/// Alerts operators to a roster that replaces the officers without their quorum, or replaces the root key.
+fn log_authority_changes(roster: &VerifiedRoster) {
+    let version = roster.version();
+    if roster.signed().rescue.is_some() {
+        let digest = roster.digest();
+        tracing::error!(%version, %digest, "the officers were replaced by hubs and the root key, without the officers' quorum; if you did not expect this, call other hubs");
+    }
+    if roster.extensions().root.is_some() {
+        tracing::warn!(version = version.0, "the old root and the officers have replaced the root key");
+    }
+}
