@@ -1,12 +1,14 @@
 //! The progress of history, as operators see it at both ends.
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use super::job::HistoryJob;
+use super::job::{HistoryJob, Pass};
 use crate::catalog::history;
 use crate::log::LocalLog;
+use crate::membership::MembershipSnapshot;
 
 /// How long after its last arrival received history counts as recent.
 const RECENT_SECONDS: u64 = 86_400;
@@ -77,27 +79,27 @@ pub struct IncomingHistory {
 }
 
 impl HistoryProgress {
+    /// Loads how far this hub is with sending history to each other hub, and what history it has received.
+    /// `obstacle` is why it cannot send at the moment, if so.
     pub(super) fn read(log: &LocalLog, obstacle: Option<String>) -> Result<Self, StoreError> {
         let snapshot = log.membership.snapshot();
-        let mut others = Vec::from_iter(snapshot.roster.hubs().iter().filter(|hub| hub.id != log.me));
-        others.sort_by_key(|hub| hub.country);
+        let mut other_hubs = Vec::from_iter(snapshot.roster.hubs().iter().filter(|hub| hub.id != log.me));
+        other_hubs.sort_by_key(|hub| hub.country);
         let mut progress = Self { obstacle, ..Self::default() };
+
+        // Outgoing: one entry for each grant in the roster and each of its recipients.
         for request in &snapshot.history {
             let HistoryJob { hubs, since, pass, .. } = HistoryJob::load(&log.store, request)?;
             progress.running |= !pass.is_finished;
-            for hub in others.iter().filter(|hub| hubs.contains(&hub.id)) {
+
+            for hub in other_hubs.iter().filter(|hub| hubs.contains(&hub.id)) {
                 // A group's grant lists its old members too.
                 if request.group.is_some() && !pass.counts.contains_key(&hub.id) {
                     continue;
                 }
+
                 let counts = pass.counts.get(&hub.id).copied().unwrap_or_default();
-                let state = match pass.is_finished {
-                    _ if pass.skipped.contains(&hub.id) => HistoryState::Waiting,
-                    false if progress.obstacle.is_some() => HistoryState::Waiting,
-                    false => HistoryState::Sending,
-                    true if counts.awaiting_approval > 0 => HistoryState::NeedsApproval,
-                    true => HistoryState::Done,
-                };
+                let state = progress.outgoing_state(&pass, &hub.id);
                 progress.outgoing.push(OutgoingHistory {
                     to: hub.country.to_string(),
                     domain: hub.domain.clone(),
@@ -111,12 +113,30 @@ impl HistoryProgress {
                 });
             }
         }
+
+        progress.load_incoming(log, &snapshot, &other_hubs)?;
+        Ok(progress)
+    }
+
+    /// Adds an entry for each hub that has sent history to this one, or is expected to.
+    fn load_incoming(
+        &mut self,
+        log: &LocalLog,
+        snapshot: &MembershipSnapshot,
+        other_hubs: &[&HubEntry],
+    ) -> Result<(), StoreError> {
+        // Only a hub that a grant names gets history.
         let own_grants = Vec::from_iter(snapshot.history.iter().filter(|request| request.hubs.contains(&log.me)));
+        if own_grants.is_empty() {
+            return Ok(());
+        }
+
+        // A hub that joined the consortium late also lists the members that have sent nothing yet.
         let is_late_member = own_grants.iter().any(|request| request.group.is_none());
-        for hub in others.iter().filter(|_| !own_grants.is_empty()) {
+        for hub in other_hubs {
             let received = history::received(&log.store, &hub.id)?;
             if received.is_some() || (is_late_member && hub.status.in_standing()) {
-                progress.incoming.push(IncomingHistory {
+                self.incoming.push(IncomingHistory {
                     from: hub.country.to_string(),
                     domain: hub.domain.clone(),
                     received: received.map_or(0, |received| received.objects),
@@ -125,13 +145,29 @@ impl HistoryProgress {
                 });
             }
         }
-        Ok(progress)
+
+        Ok(())
+    }
+
+    fn outgoing_state(&self, pass: &Pass, recipient: &HubId) -> HistoryState {
+        if pass.skipped.contains(recipient) {
+            return HistoryState::Waiting;
+        }
+        if !pass.is_finished {
+            return if self.obstacle.is_some() { HistoryState::Waiting } else { HistoryState::Sending };
+        }
+
+        match pass.counts.get(recipient) {
+            Some(counts) if counts.awaiting_approval > 0 => HistoryState::NeedsApproval,
+            _ => HistoryState::Done,
+        }
     }
 
     /// Keeps only what is unfinished, or arrived within the last day.
     pub fn recent(mut self, now: UnixSeconds) -> Self {
         self.outgoing.retain(|outgoing| outgoing.state != HistoryState::Done);
-        self.incoming.retain(|it| it.last_arrival.is_some_and(|time| now.0.saturating_sub(time) < RECENT_SECONDS));
+        self.incoming
+            .retain(|incoming| incoming.last_arrival.is_some_and(|time| now.0.saturating_sub(time) < RECENT_SECONDS));
         self
     }
 }

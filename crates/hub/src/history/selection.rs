@@ -37,58 +37,98 @@ pub(super) struct Selection {
     pub(super) awaiting_approval: BTreeSet<HubId>,
 }
 
+/// The releases of one version.
+#[derive(Default)]
+struct VersionReleases {
+    /// The decision table of each, including those of history.
+    tables: Vec<ReleaseAudit>,
+    /// The table of the examined copy, if that is the newest release that the grant covers.
+    selected: Option<ReleaseAudit>,
+}
+
 impl Selector<'_> {
-    /// Examines a local copy. Of several releases of a version, only the newest that the grant covers is selected.
+    /// Finds the hubs to which a local copy is due as history. Returns `None` if the grant does not cover it.
     pub(super) fn select(&self, copy: ObjectRecord) -> Result<Option<Selection>, StoreError> {
         let catalog = self.catalog;
         // An old alert would call people to an incident that is over.
         if catalog.formats.category(&copy.format) != FormatCategory::Content || copy.format == ALERT_MEDIA_TYPE {
             return Ok(None);
         }
+
+        // Only the current version of this hub's own object is sent: none that is superseded, withdrawn or
+        // imported.
         let mut copies = own_versions(catalog, &copy.object.uuid)?;
         copies.retain(|other| other.object.version >= copy.object.version);
         let is_current =
-            |it: &ObjectRecord| it.object.version == copy.object.version && it.standing == ObjectStatus::Own;
+            |other: &ObjectRecord| other.object.version == copy.object.version && other.standing == ObjectStatus::Own;
         if !copies.iter().all(is_current) || copy.is_content_lost() || catalog.is_imported(&copy.object.uuid)? {
             return Ok(None);
         }
-        let mut tables = Vec::new();
-        let mut newest = None;
-        for other in &copies {
-            if let Some(table) = release_table(catalog, other)? {
-                if self.covers(&table) {
-                    newest = (other.object == copy.object).then(|| (other.object, table.clone()));
-                }
-                tables.push(table);
-            }
-            for later in history::releases(&catalog.store, other)? {
-                tables.extend(release_table(catalog, &later)?);
-            }
+
+        let releases = self.load_releases(&copy, &copies)?;
+        let Some(earlier) = releases.selected else { return Ok(None) };
+
+        // The grant reaches back only to its date.
+        let Some((index, leaf)) = self.first_view(&copy.object, &earlier)? else { return Ok(None) };
+        if leaf.time < self.since {
+            return Ok(None);
         }
-        let Some((release, earlier)) = newest else { return Ok(None) };
-        let parent = self.first_view(&release, &earlier)?.filter(|(_, leaf)| leaf.time >= self.since);
-        let Some((index, leaf)) = parent else { return Ok(None) };
-        let parent = LeafRef { log: release.log, index, leaf: leaf.hash() };
+        let parent = LeafRef { log: copy.object.log, index, leaf: leaf.hash() };
         let record = HistoryRecord { scope: self.scope, parent, first_released: leaf.time };
 
-        let newcomers = self.newcomers(&earlier);
-        let lacking = |classes: &BTreeSet<u32>| -> BTreeSet<HubId> {
-            let wanted = markings(&earlier, classes);
-            newcomers.iter().copied().filter(|hub| !wanted.is_subset(&given(tables.iter(), hub))).collect()
-        };
-        let eligible = self.scope.eligible_classes(&earlier);
-        let hubs = lacking(&eligible);
-        let awaiting_approval = lacking(&(&self.if_approved().eligible_classes(&earlier) - &eligible));
-        let got_history = |hub: &HubId| !given(tables.iter().filter(|table| table.is_history()), hub).is_empty();
-        let sent = newcomers.iter().copied().filter(got_history).collect();
+        let eligible_classes = self.scope.eligible_classes(&earlier);
+        let unapproved_classes = &self.if_approved().eligible_classes(&earlier) - &eligible_classes;
+        let due_now = markings(&earlier, &eligible_classes);
+        let due_after_approval = markings(&earlier, &unapproved_classes);
+
+        // Compare what is due with what each hub that joined later has got so far.
+        let mut hubs = BTreeSet::new();
+        let mut awaiting_approval = BTreeSet::new();
+        let mut sent = BTreeSet::new();
+        for hub in self.newcomers(&earlier) {
+            let released = given(releases.tables.iter(), &hub);
+            if !due_now.is_subset(&released) {
+                hubs.insert(hub);
+            }
+            if !due_after_approval.is_subset(&released) {
+                awaiting_approval.insert(hub);
+            }
+
+            let history_tables = releases.tables.iter().filter(|table| table.is_history());
+            if !given(history_tables, &hub).is_empty() {
+                sent.insert(hub);
+            }
+        }
+
         // An unreadable copy is dealt with when it is opened.
-        let bytes = catalog.store.objects.read_payload(&copy.object).ok().flatten().map_or(0, |payload| payload.len());
+        let bytes = match catalog.store.objects.read_payload(&copy.object) {
+            Ok(Some(payload)) => payload.len(),
+            _ => 0,
+        };
         Ok(Some(Selection {
             candidate: HistoryCandidate { copy, earlier, record, hubs },
             bytes,
             sent,
             awaiting_approval,
         }))
+    }
+
+    /// Loads the releases of all `copies` of a version, of which `examined` is one.
+    fn load_releases(&self, examined: &ObjectRecord, copies: &[ObjectRecord]) -> Result<VersionReleases, StoreError> {
+        let mut releases = VersionReleases::default();
+        for copy in copies {
+            if let Some(table) = release_table(self.catalog, copy)? {
+                if self.covers(&table) {
+                    releases.selected = if copy.object == examined.object { Some(table.clone()) } else { None };
+                }
+                releases.tables.push(table);
+            }
+
+            for later in history::releases(&self.catalog.store, copy)? {
+                releases.tables.extend(release_table(self.catalog, &later)?);
+            }
+        }
+        Ok(releases)
     }
 
     fn covers(&self, table: &ReleaseAudit) -> bool {

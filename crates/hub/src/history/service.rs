@@ -58,6 +58,7 @@ impl HistoryService {
     pub fn approve(&self, name: &str, user: u32) -> Result<(), ServiceError> {
         let store = &self.publisher.store;
         let snapshot = self.publisher.membership.snapshot();
+
         let group = snapshot.groups.values().find(|group| group.name == name || group.id.to_string() == name);
         let group = group.ok_or_else(|| {
             ServiceError::usage(format!("this hub is in no sharing group `{name}`"))
@@ -67,6 +68,7 @@ impl HistoryService {
             ServiceError::usage(format!("no roster grants the history of `{name}`"))
                 .hint("the officers grant it with `cresset-pki roster next --history-from NAME=DATE`")
         })?;
+
         let _jobs = self.jobs.lock();
         let job = HistoryJob::load(store, request)?;
         if job.approver.is_none() {
@@ -107,7 +109,9 @@ impl HistoryService {
 
     fn note_obstacle(&self, obstacle: Option<String>) {
         let mut known = self.obstacle.lock();
-        if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != *known) {
+        if let Some(reason) = &obstacle
+            && obstacle != *known
+        {
             tracing::info!(%reason, "history for new members is waiting");
         }
         *known = obstacle;
@@ -127,6 +131,7 @@ impl HistoryService {
                 }
                 job.pass = Pass::default();
             }
+
             self.wait_for_turn()?;
             let copies = self.next_page(&mut job)?;
             self.send(&snapshot, request, &mut job, copies)?;
@@ -163,14 +168,23 @@ impl HistoryService {
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
     fn next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
         let catalog = &self.publisher.catalog;
-        let position = job.pass.position.as_deref().map_or(Ok(None), |text| catalog.decode_cursor(text))?;
-        if position.is_none() {
-            job.pass = Pass::default();
-        }
-        let position = position.map_or_else(|| catalog.head(), Ok)?;
+        let saved_position = match &job.pass.position {
+            Some(text) => catalog.decode_cursor(text)?,
+            None => None,
+        };
+        let position = match saved_position {
+            Some(position) => position,
+            // Without a usable position, the pass starts again from the newest change.
+            None => {
+                job.pass = Pass::default();
+                catalog.head()?
+            }
+        };
         let page = catalog.feed(position, PAGE_CHANGES).backwards().next_page()?;
+
         job.pass.position = Some(catalog.encode_cursor(page.next)?);
         job.pass.is_finished = !page.more || page.next <= catalog.cursor_at(job.since)?;
+
         let stored = page.items.into_iter().filter(|change| change.kind == ChangeKind::Stored);
         let mut records = Vec::from_iter(stored.map(|change| change.record));
         job.pass.reached = records.last().map(|record| record.stored.max(job.since)).or(job.pass.reached);
@@ -178,7 +192,7 @@ impl HistoryService {
         Ok(records)
     }
 
-    /// Releases those of the copies that are due, and counts the results.
+    /// Releases the local copies of one page to the new members that they are due to, and updates the job's counts.
     fn send(
         &self,
         snapshot: &MembershipSnapshot,
@@ -186,35 +200,32 @@ impl HistoryService {
         job: &mut HistoryJob,
         copies: Vec<ObjectRecord>,
     ) -> Result<(), ServiceError> {
+        // History that was still queued when its object was withdrawn has to be withdrawn too.
         for copy in copies.iter().filter(|copy| copy.standing == ObjectStatus::Withdrawn) {
             self.lifecycle.sync.withdrawals.withdraw_late_history(copy)?;
         }
+
         let _prefetch = self.publisher.store.prefetch_records(copies.iter().map(|copy| copy.object.uuid));
         let scope = HistoryScope { group: request.group, approver: job.approver };
         let selector = Selector { catalog: &self.publisher.catalog, scope, since: job.since, hubs: &job.hubs };
-        let selected = parallel::PUBLISH.map(copies, |copy| selector.select(copy));
-        let selected = selected.into_iter().filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?;
-        let size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
-        let pass = &mut job.pass;
-        for batch in parallel::batches(selected.into_iter(), PAGE_CHANGES, BATCH_BYTES, size) {
+        let mut selections = Vec::new();
+        for selection in parallel::PUBLISH.map(copies, |copy| selector.select(copy)) {
+            selections.extend(selection?);
+        }
+
+        // Batches bound how much content is in memory at once.
+        let uuid_and_size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
+        for batch in parallel::batches(selections.into_iter(), PAGE_CHANGES, BATCH_BYTES, uuid_and_size) {
             let released = self.release(snapshot, &batch)?;
-            for Selection { candidate, sent, awaiting_approval, .. } in batch {
-                pass.skipped.extend(candidate.hubs.iter().filter(|hub| !snapshot.may_receive(hub)));
-                for hub in candidate.hubs.union(&sent) {
-                    let counts = pass.counts.entry(*hub).or_default();
-                    let is_sent = sent.contains(hub) || released.contains(&(candidate.copy.object.uuid, *hub));
-                    counts.sent += u64::from(is_sent);
-                    counts.withheld += u64::from(!is_sent);
-                }
-                for hub in awaiting_approval {
-                    pass.counts.entry(hub).or_default().awaiting_approval += 1;
-                }
+            for selection in batch {
+                count_outcome(&mut job.pass, snapshot, selection, &released);
             }
         }
         Ok(())
     }
 
-    /// Returns each object that is in the log now, with each of its recipients.
+    /// Publishes a batch as history. Returns each object that is in the log now, paired with each of its
+    /// recipients.
     fn release(
         &self,
         snapshot: &MembershipSnapshot,
@@ -223,6 +234,7 @@ impl HistoryService {
         let candidates = batch.iter().map(|selection| &selection.candidate);
         let due = candidates.filter(|candidate| candidate.hubs.iter().any(|hub| snapshot.may_receive(hub)));
         let plans = plan_history(&self.publisher, snapshot, due.collect())?;
+
         let mut released = BTreeSet::new();
         for outcome in publish::execute(&self.publisher, plans, &PublishParameters::default()) {
             match outcome {
@@ -230,15 +242,44 @@ impl HistoryService {
                     let plan = &published.planned.plan;
                     released.extend(plan.views.iter().flat_map(|view| &view.hubs).map(|hub| (plan.object, *hub)));
                 }
+
+                // After a temporary failure, the caller repeats the whole page.
                 ExecutionOutcome::Published(_) => return Err(log_unavailable()),
                 ExecutionOutcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
+
+                // A lasting refusal must not hold up the other objects.
                 ExecutionOutcome::Refused(planned, error) => {
                     tracing::info!(object = %planned.plan.object.hyphenated(), %error, "an object is withheld from history");
                 }
                 ExecutionOutcome::Unreleased(_) => {}
             }
         }
+
         Ok(released)
+    }
+}
+
+/// Counts one object for each hub: as sent, withheld or awaiting approval.
+fn count_outcome(
+    pass: &mut Pass,
+    snapshot: &MembershipSnapshot,
+    selection: Selection,
+    released: &BTreeSet<(ObjectUuid, HubId)>,
+) {
+    let Selection { candidate, sent, awaiting_approval, .. } = selection;
+    pass.skipped.extend(candidate.hubs.iter().filter(|hub| !snapshot.may_receive(hub)));
+
+    for hub in candidate.hubs.union(&sent) {
+        let counts = pass.counts.entry(*hub).or_default();
+        if sent.contains(hub) || released.contains(&(candidate.copy.object.uuid, *hub)) {
+            counts.sent += 1;
+        } else {
+            counts.withheld += 1;
+        }
+    }
+
+    for hub in awaiting_approval {
+        pass.counts.entry(hub).or_default().awaiting_approval += 1;
     }
 }
 

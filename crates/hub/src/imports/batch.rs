@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_federation::TransferredObject;
 use cresset_policy::Addressing;
-use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ConsortiumId, HubId, ObjectRoot, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::view::verify;
 use cresset_provenance::AppendResponse;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
@@ -32,9 +32,10 @@ struct ImportIdentity {
 }
 
 struct PendingImport {
-    place: usize,
+    /// The object's index in its batch.
+    position: usize,
     /// The store update to apply before publishing.
-    before: WithdrawalBatch,
+    update: WithdrawalBatch,
     /// Whether an earlier version is not withdrawn.
     has_earlier: bool,
 }
@@ -45,163 +46,239 @@ enum ImportDecision {
 }
 
 impl ImportService {
+    /// Imports a batch of a partner's objects, and returns the outcome of each, in order.
     pub(super) fn import_batch(
         &self,
         source: &ImportSource<'_>,
         objects: Vec<TransferredObject>,
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
-        let prefetch = publisher.store.prefetch_records(objects.iter().map(|arrived| arrived.share.uuid));
-        let names = objects.iter().map(|arrived| self.identify(arrived)).collect::<Result<Vec<_>, _>>()?;
-        drop(prefetch);
-        let sifted = imported::sift_all(publisher, source, objects)?;
 
+        let prefetch = publisher.store.prefetch_records(objects.iter().map(|object| object.share.uuid));
+        let identities = objects.iter().map(|object| self.identify(object)).collect::<Result<Vec<_>, _>>()?;
+        drop(prefetch);
+
+        // Reduce each object to the units that may be imported.
+        let filtered = imported::sift_all(publisher, source, objects)?;
+
+        // What is stored already decides some outcomes. The remaining objects are published together.
         let mut outcomes = BTreeMap::new();
         let mut views = Vec::new();
-        let mut wanted = Vec::new();
-        let prefetch = publisher.store.prefetch_records(names.iter().map(|name| name.uuid));
-        for (place, (name, sifted)) in names.into_iter().zip(sifted).enumerate() {
-            match self.judge(source, place, name, sifted)? {
-                ImportDecision::Done(outcome) => drop(outcomes.insert(place, outcome)),
-                ImportDecision::Publish(view, one) => {
+        let mut imports = Vec::new();
+        let prefetch = publisher.store.prefetch_records(identities.iter().map(|identity| identity.uuid));
+        for (position, (identity, view)) in identities.into_iter().zip(filtered).enumerate() {
+            match self.judge(source, position, identity, view)? {
+                ImportDecision::Done(outcome) => {
+                    outcomes.insert(position, outcome);
+                }
+                ImportDecision::Publish(view, import) => {
                     views.push(*view);
-                    wanted.push(one);
+                    imports.push(import);
                 }
             }
         }
         drop(prefetch);
 
-        let addressing = Addressing { groups: source.amber_to.into_iter().collect(), ..Addressing::default() };
-        let order = PublishParameters { addressing, ..PublishParameters::default() };
-        let mut plans = Vec::new();
-        let mut planned = Vec::new();
-        for (one, plan) in wanted.into_iter().zip(imported::plan_all(publisher, views, &order)?) {
-            match plan {
-                Ok(plan) => {
-                    plans.push(plan);
-                    planned.push(one);
-                }
-                Err(error) => drop(outcomes.insert(one.place, ImportOutcome::from(error))),
-            }
-        }
-        // If the partner withdrew content and now resends it, that is its decision, so the suppression list does not block it.
-        imported::screen(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
-        self.prepare_store(&plans, &mut planned)?;
-        for (one, outcome) in planned.iter().zip(publish::execute(publisher, plans, &order)) {
-            let outcome = match outcome {
-                ExecutionOutcome::Published(published) => self.finish(one, &published)?,
-                ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,
-                ExecutionOutcome::Refused(_, error) => error.into(),
-            };
-            outcomes.insert(one.place, outcome);
-        }
+        outcomes.extend(self.publish_imports(source, views, imports)?);
         Ok(outcomes.into_values().collect())
     }
 
-    fn identify(&self, arrived: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
+    /// Publishes `views`, each of which belongs to the same entry of `imports`. Returns the outcomes by position in the batch.
+    fn publish_imports(
+        &self,
+        source: &ImportSource<'_>,
+        views: Vec<ForeignView>,
+        imports: Vec<PendingImport>,
+    ) -> Result<BTreeMap<usize, ImportOutcome>, ServiceError> {
+        let publisher = &*self.publisher;
+        let addressing = Addressing { groups: source.amber_to.into_iter().collect(), ..Addressing::default() };
+        let parameters = PublishParameters { addressing, ..PublishParameters::default() };
+
+        // An object that cannot be planned does not stop the others.
+        let mut outcomes = BTreeMap::new();
+        let mut plans = Vec::new();
+        let mut planned_imports = Vec::new();
+        for (import, plan) in imports.into_iter().zip(imported::plan_all(publisher, views, &parameters)?) {
+            match plan {
+                Ok(plan) => {
+                    plans.push(plan);
+                    planned_imports.push(import);
+                }
+                Err(error) => {
+                    outcomes.insert(import.position, ImportOutcome::from(error));
+                }
+            }
+        }
+
+        // If the partner withdrew content and now resends it, that is its decision, so the suppression list does not block it.
+        imported::screen(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
+        self.prepare_store(&plans, &mut planned_imports)?;
+
+        for (import, execution) in planned_imports.iter().zip(publish::execute(publisher, plans, &parameters)) {
+            let outcome = match execution {
+                ExecutionOutcome::Published(published) => self.finish(import, &published)?,
+                ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,
+                ExecutionOutcome::Refused(_, error) => error.into(),
+            };
+            outcomes.insert(import.position, outcome);
+        }
+        Ok(outcomes)
+    }
+
+    fn identify(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
         let catalog = &self.publisher.catalog;
-        let share = &arrived.share;
+        let share = &object.share;
         let mut served = catalog.own_copies(&share.uuid)?;
         served.retain(|copy| copy.object.version == share.version && copy.standing == ObjectStatus::Own);
+
         let mut is_repeat = false;
         if !served.is_empty()
-            && let Ok(sent) = verify(&arrived.view, share)
+            && let Ok(sent) = verify(&object.view, share)
         {
             is_repeat = true;
             for copy in served {
                 is_repeat &= catalog.open_if_readable(&copy.object)?.is_none_or(|stored| includes(&sent, &stored));
             }
         }
-        let origin = arrived.origin.hub;
+
+        let origin = object.origin.hub;
         Ok(ImportIdentity { uuid: share.uuid, version: share.version, root: share.object_root, origin, is_repeat })
     }
 
-    /// Compares an object with its stored copies, and withdraws copies that reveal more than the partner now shares.
+    /// Decides whether a partner's object is published, by comparing it with its stored copies. Withdraws copies
+    /// that reveal more than the partner now shares.
     fn judge(
         &self,
         source: &ImportSource<'_>,
-        place: usize,
-        name: ImportIdentity,
-        sifted: Result<ForeignView, ImportRejection>,
+        position: usize,
+        identity: ImportIdentity,
+        filtered: Result<ForeignView, ImportRejection>,
     ) -> Result<ImportDecision, ServiceError> {
         let catalog = &self.publisher.catalog;
-        let ImportIdentity { uuid, version, root, origin, is_repeat } = name;
-        let (own, others): (Vec<_>, Vec<_>) =
-            catalog.store.catalog.object_records(&uuid)?.into_iter().partition(|record| record.origin == catalog.me);
         let partner = source.partner.consortium;
-        let is_theirs =
-            |import: ImportRecord| import.partner == partner && import.origin.is_none_or(|known| known == origin);
-        let counts = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
-        if others.iter().any(counts) || !(own.is_empty() || catalog.import(&uuid)?.is_some_and(is_theirs)) {
-            return Ok(ImportDecision::Done(ImportOutcome::OtherOwner));
+        let ImportIdentity { uuid, version, root, origin, is_repeat } = identity;
+
+        // An import is stored as this hub's own object.
+        let records = catalog.store.catalog.object_records(&uuid)?;
+        let (own, others): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.origin == catalog.me);
+        if let Some(conflict) = self.find_conflict(partner, identity, &own, &others)? {
+            return Ok(ImportDecision::Done(conflict));
         }
-        if own.iter().any(|record| record.object.version > version) {
-            return Ok(ImportDecision::Done(ImportOutcome::Older));
-        }
-        let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
-        if copies.iter().any(|record| record.object_root != root) {
-            return Ok(ImportDecision::Done(ImportOutcome::Refused(
-                "this version is already stored with different content".to_owned(),
-            )));
-        }
-        let is_live = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
-        let mut foreign = match sifted {
+
+        let mut foreign = match filtered {
             Ok(foreign) => foreign,
-            // This version was accepted before, and stays even if the current roster or policy would reject it.
-            Err(_) if is_repeat => return Ok(ImportDecision::Done(ImportOutcome::Unchanged)),
-            Err(ImportRejection::Forbidden(cause)) if own.iter().any(is_live) => {
-                self.withdraw_too_wide(name, "the partner's later update of it may not be imported")?;
-                return Ok(ImportDecision::Done(ImportOutcome::Refused(cause)));
-            }
-            Err(ImportRejection::Forbidden(cause) | ImportRejection::Unusable(cause)) => {
-                return Ok(ImportDecision::Done(ImportOutcome::Refused(cause)));
-            }
+            Err(rejection) => return Ok(ImportDecision::Done(self.handle_rejection(identity, rejection, &own)?)),
         };
-        if !copies.iter().copied().all(is_live) && !catalog.may_return(&uuid, version)? {
+
+        // A withdrawn version comes back only if its withdrawal allows that.
+        let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
+        if copies.iter().any(|copy| !is_live(copy)) && !catalog.may_return(&uuid, version)? {
             return Ok(ImportDecision::Done(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
-        for copy in copies.iter().copied().filter(|copy| is_live(copy)) {
+
+        // A served copy with units that the new view lacks is withdrawn, unless the partner still sends them.
+        for copy in copies.iter().filter(|copy| is_live(copy)) {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
             if !includes(&foreign.view, &stored) {
                 if is_repeat {
                     return Ok(ImportDecision::Done(ImportOutcome::Unchanged));
                 }
-                self.withdraw_too_wide(name, "the partner now shares fewer parts of it")?;
+                self.withdraw_too_wide(identity, "the partner now shares fewer parts of it")?;
                 foreign.is_stored = false;
                 break;
             }
             foreign.is_stored |= stored.units().values() == foreign.view.units().values();
         }
 
-        let mut before = WithdrawalBatch::default();
+        // A first import records its owner. A repeated one replaces the withdrawn copies of its version.
+        let mut update = WithdrawalBatch::default();
         if own.is_empty() {
-            before.cursors.push(ImportRecord { partner, origin: Some(origin), root }.row(&uuid));
+            update.cursors.push(ImportRecord { partner, origin: Some(origin), root }.row(&uuid));
         }
         if !copies.is_empty() {
             let withdrawn = catalog.withdrawn_copies(&uuid, version)?;
             foreign.withdrawn_copies = withdrawn.len();
-            let counted = withdrawn.iter().filter(|record| record.standing == ObjectStatus::Withdrawn);
-            before.standings.extend(counted.map(|record| (record.object, ObjectStatus::Dropped)));
+            let replaced = withdrawn.iter().filter(|record| record.standing == ObjectStatus::Withdrawn);
+            update.standings.extend(replaced.map(|record| (record.object, ObjectStatus::Dropped)));
         }
+
         let has_earlier = own.iter().any(|record| record.object.version < version && is_live(record));
-        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { place, before, has_earlier }))
+        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, update, has_earlier }))
     }
 
-    fn withdraw_too_wide(&self, name: ImportIdentity, reason: &str) -> Result<(), ServiceError> {
-        self.withdrawals.withdraw_imported(&name.uuid, name.version, Class::SourceProtection, reason).map(drop)
+    /// Returns the outcome of an import that conflicts with the stored records of its UUID: this hub's `own`, and those
+    /// of `others`.
+    fn find_conflict(
+        &self,
+        partner: ConsortiumId,
+        identity: ImportIdentity,
+        own: &[ObjectRecord],
+        others: &[ObjectRecord],
+    ) -> Result<Option<ImportOutcome>, ServiceError> {
+        // Another hub owns the UUID once one of its versions has been accepted.
+        if others.iter().any(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped)) {
+            return Ok(Some(ImportOutcome::OtherOwner));
+        }
+
+        // This hub's records must be earlier imports from the same partner and origin.
+        if !own.is_empty() {
+            let Some(import) = self.publisher.catalog.import(&identity.uuid)? else {
+                return Ok(Some(ImportOutcome::OtherOwner));
+            };
+            if import.partner != partner || import.origin.is_some_and(|origin| origin != identity.origin) {
+                return Ok(Some(ImportOutcome::OtherOwner));
+            }
+        }
+
+        if own.iter().any(|record| record.object.version > identity.version) {
+            return Ok(Some(ImportOutcome::Older));
+        }
+        if own.iter().any(|record| record.object.version == identity.version && record.object_root != identity.root) {
+            let reason = "this version is already stored with different content";
+            return Ok(Some(ImportOutcome::Refused(reason.to_owned())));
+        }
+        Ok(None)
+    }
+
+    /// Returns the outcome of a rejected object. If its import is forbidden, the copies that are served are withdrawn.
+    fn handle_rejection(
+        &self,
+        identity: ImportIdentity,
+        rejection: ImportRejection,
+        own: &[ObjectRecord],
+    ) -> Result<ImportOutcome, ServiceError> {
+        // This version was accepted before, and stays even if the current roster or policy would reject it.
+        if identity.is_repeat {
+            return Ok(ImportOutcome::Unchanged);
+        }
+
+        match rejection {
+            ImportRejection::Forbidden(cause) => {
+                if own.iter().any(is_live) {
+                    self.withdraw_too_wide(identity, "the partner's later update of it may not be imported")?;
+                }
+                Ok(ImportOutcome::Refused(cause))
+            }
+            ImportRejection::Unusable(cause) => Ok(ImportOutcome::Refused(cause)),
+        }
+    }
+
+    fn withdraw_too_wide(&self, identity: ImportIdentity, reason: &str) -> Result<(), ServiceError> {
+        self.withdrawals.withdraw_imported(&identity.uuid, identity.version, Class::SourceProtection, reason).map(drop)
     }
 
     /// Records the objects' owners, and drops the withdrawn copies that they replace. If an object will not be published, its
     /// withdrawn copies are kept, because they are the only record of who owns the UUID.
-    fn prepare_store(&self, plans: &[PlannedPublish], wanted: &mut [PendingImport]) -> Result<(), ServiceError> {
+    fn prepare_store(&self, plans: &[PlannedPublish], imports: &mut [PendingImport]) -> Result<(), ServiceError> {
         let is_stopped = self.publisher.log.may_log_release().is_err();
         let mut update = WithdrawalBatch::default();
-        for (planned, PendingImport { before, .. }) in plans.iter().zip(wanted) {
-            update.cursors.append(&mut before.cursors);
+        for (planned, import) in plans.iter().zip(imports) {
+            update.cursors.append(&mut import.update.cursors);
             if planned.suppressed.is_none() && (!is_stopped || planned.plan.releases_nothing()) {
-                update.standings.append(&mut before.standings);
+                update.standings.append(&mut import.update.standings);
             }
         }
+
         if update.cursors.is_empty() && update.standings.is_empty() {
             return Ok(());
         }
@@ -209,7 +286,7 @@ impl ImportService {
     }
 
     /// Runs the steps after a publish. They also run for a repeated publish, because a crash may have interrupted them.
-    fn finish(&self, wanted: &PendingImport, published: &SubmittedPublish) -> Result<ImportOutcome, ServiceError> {
+    fn finish(&self, import: &PendingImport, published: &SubmittedPublish) -> Result<ImportOutcome, ServiceError> {
         let publisher = &*self.publisher;
         let SubmittedPublish { planned, answer, .. } = published;
         match answer {
@@ -217,18 +294,26 @@ impl ImportService {
             answer if !is_kept(answer) => return Ok(PublishError::WriterStuck.into()),
             _ => {}
         }
+
         if let Some(foreign) = &planned.foreign {
             sightings::add(&publisher.store, &sightings::received(publisher.me, publisher.log.now(), &foreign.view))?;
         }
+
+        // Hubs that do not get this version must stop serving the earlier ones.
         let plan = &planned.plan;
-        if wanted.has_earlier {
+        if import.has_earlier {
             let recipients: BTreeSet<HubId> = plan.views.iter().flat_map(|view| &view.hubs).copied().collect();
             self.withdrawals.withdraw_superseded(&plan.object, plan.version, &recipients)?;
         }
+
         Ok(match answer {
             AppendResponse::Repeated { .. } => ImportOutcome::Unchanged,
             _ if plan.releases_nothing() => ImportOutcome::StaysHere,
             _ => ImportOutcome::Published,
         })
     }
+}
+
+fn is_live(record: &ObjectRecord) -> bool {
+    record.standing == ObjectStatus::Own
 }

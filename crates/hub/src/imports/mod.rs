@@ -61,27 +61,36 @@ impl ImportService {
     pub fn announce(&self, chain: &RosterChain) -> Result<(), ServiceError> {
         let publisher = &*self.publisher;
         let partner = chain.founding().consortium();
-        let state = AnnouncementInputs {
+
+        // Publish again only if the chain, the recipients or the release rules have changed.
+        let inputs = AnnouncementInputs {
             rosters: chain.iter().map(|roster| roster.digest()).collect(),
             recipients: publish::recipients(&publisher.membership.snapshot(), &publisher.me),
             rules: publisher.release_rules(),
         };
         let mut announced = self.announced.lock();
-        if announced.get(&partner) == Some(&state) {
+        if announced.get(&partner) == Some(&inputs) {
             return Ok(());
         }
+
         self.check_ready()?;
-        let parsed = || ParsedObject { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
-        let mut order = PublishParameters::default();
-        let mut plans = publish::plan_as_marked(publisher, parsed(), &order)?;
+        let chain_object =
+            || ParsedObject { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
+        let mut parameters = PublishParameters::default();
+        let mut plans = publish::plan_as_marked(publisher, chain_object(), &parameters)?;
+
         // No second person is available to approve the chain, so it stays at this hub, like the objects.
         if plans.iter().any(|planned| planned.plan.audit.needs_second_person()) {
-            order.addressing.only = true;
-            plans = publish::plan_as_marked(publisher, parsed(), &order)?;
+            parameters.addressing.only = true;
+            plans = publish::plan_as_marked(publisher, chain_object(), &parameters)?;
         }
+
         // This hub verifies origins from its own copy.
-        plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
-        match publish::execute(publisher, plans, &order).pop() {
+        for planned in &mut plans {
+            planned.keep_at_home = true;
+        }
+
+        match publish::execute(publisher, plans, &parameters).pop() {
             Some(ExecutionOutcome::Published(published)) if !is_kept(&published.answer) => {
                 return Err(ServiceError::busy());
             }
@@ -91,7 +100,8 @@ impl ImportService {
             Some(ExecutionOutcome::Refused(_, error)) => return Err(error.into()),
             _ => {}
         }
-        announced.insert(partner, state);
+
+        announced.insert(partner, inputs);
         Ok(())
     }
 
@@ -123,8 +133,9 @@ impl ImportService {
         let _turn = self.turn.lock();
         let catalog = &self.publisher.catalog;
         self.check_log_accepts_entries()?;
-        let is_theirs = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
-        if !is_theirs || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
+
+        let is_from_partner = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
+        if !is_from_partner || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
             return Ok(false);
         }
         self.withdrawals.withdraw_imported(uuid, last, class, "the partner has withdrawn it")

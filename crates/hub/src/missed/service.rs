@@ -43,12 +43,14 @@ impl MissedUpdateService {
         Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
 
-    /// What each hub is owed.
+    /// Lists, for each member hub, the objects of which it has missed an update.
     pub fn report(&self) -> Result<Vec<MissedUpdates>, ServiceError> {
         let publisher = &self.publisher;
+
+        // The queue may lag behind the change feed, so the changes that it has not seen correct it below.
         let position = self.follower.position()?.unwrap_or(Cursor::START);
-        let unseen = publisher.catalog.feed(position, UNSEEN_CHANGES_MAX).next_page()?;
-        let unseen = queue::examine(publisher, &unseen.items)?;
+        let page = publisher.catalog.feed(position, UNSEEN_CHANGES_MAX).next_page()?;
+        let unseen = queue::examine(publisher, &page.items)?;
 
         let snapshot = publisher.membership.snapshot();
         let mut report = Vec::new();
@@ -93,19 +95,24 @@ impl MissedUpdateService {
         MissedUpdatesState::Sending
     }
 
+    /// Sends missed updates for as long as the node runs.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut membership = self.publisher.membership.changes();
         let mut catalog = self.publisher.catalog.subscribe();
         let mut last_error = String::new();
+
         loop {
             self.publisher.log.urgency.stand_aside().await;
             match cresset_tasks::block_in_place(|| self.advance()) {
                 Ok(true) => tokio::task::yield_now().await,
+
+                // Nothing is due until a hub returns or an object changes.
                 Ok(false) => tokio::select! {
                     _ = membership.changed() => {}
                     _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
                 },
                 Err(error) => {
+                    // The step is retried every second, so log a reason only when it changes.
                     if error.message != last_error {
                         tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
                         last_error.clone_from(&error.message);

@@ -62,10 +62,13 @@ pub fn answer(
     answer: &ReviewerAnswer,
 ) -> Result<AppliedAnswer, ServiceError> {
     let object = &parsed.object;
+
+    // Write the answer into the document where its format allows. The rest is recorded in `entry`.
     let mut entry = RememberedAnswer::default();
     let corrected = match answer {
         ReviewerAnswer::Label(tlp) => {
-            (entry.signs, entry.label) = (open_signs(parsed).to_vec(), Some(*tlp));
+            entry.signs = open_signs(parsed).to_vec();
+            entry.label = Some(*tlp);
             label(format, native, *tlp, !entry.signs.is_empty())?
         }
         ReviewerAnswer::FalseAlarm if open_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
@@ -74,32 +77,55 @@ pub fn answer(
             None
         }
         ReviewerAnswer::Role { units, role } => {
-            let asked = case.units_of_unknown_role(object);
-            let units = if units.is_empty() { &asked } else { units };
+            let units_in_question = case.units_of_unknown_role(object);
+            let units = if units.is_empty() { &units_in_question } else { units };
             roles(format, native, object, units, *role, &mut entry)?
         }
     };
     let mut corrected =
         corrected.unwrap_or_else(|| CorrectedDocument { native: native.to_vec(), at_the_source: String::new() });
-    let stored = accepted_versions(&queue.store, &object.uuid)?.into_iter().filter(|record| record.origin == queue.me);
-    let is_stored = stored.map(|record| record.object.version).max() >= Some(object.version);
-    let least = object.version.0.saturating_add(if is_stored { VERSION_STEP } else { 0 });
-    entry.version = stated_version(format, &corrected.native).unwrap_or(object.version.0);
-    if entry.version <= object.version.0 && entry.version < least {
-        let amendment = Amendment { timestamp: Some(least), ..Amendment::default() };
-        match format.amend(corrected.native.clone(), &[amendment]) {
-            Ok(native) if stated_version(format, &native) == Some(least) => corrected.native = native,
-            _ => entry.stated_version = Some(entry.version),
-        }
-        entry.version = least;
-    }
+
+    assign_version(queue, format, object, &mut corrected, &mut entry)?;
     let version = ObjectVersion(entry.version);
+
+    // The hub remembers only what the document cannot carry.
     let mut remembered = None;
     if !entry.signs.is_empty() || !entry.roles.is_empty() || entry.stated_version.is_some() {
         let before = RememberedAnswers::load(&queue.store, &object.uuid)?;
-        remembered = Some((before.clone(), RememberedAnswers([before.0, vec![entry]].concat())));
+        let mut after = before.clone();
+        after.0.push(entry);
+        remembered = Some((before, after));
     }
+
     Ok(AppliedAnswer { corrected, version, remembered })
+}
+
+/// Sets the version of the answered object in `entry`. If it has to be raised, also writes it into the document.
+fn assign_version(
+    queue: &ReviewQueue,
+    format: &dyn Format,
+    object: &CtiObject,
+    corrected: &mut CorrectedDocument,
+    entry: &mut RememberedAnswer,
+) -> Result<(), ServiceError> {
+    // A stored version is immutable, so its correction needs a higher one.
+    let stored = accepted_versions(&queue.store, &object.uuid)?;
+    let is_stored = stored.iter().any(|record| record.origin == queue.me && record.object.version >= object.version);
+    let min_version = object.version.0.saturating_add(if is_stored { VERSION_STEP } else { 0 });
+
+    entry.version = stated_version(format, &corrected.native).unwrap_or(object.version.0);
+    if entry.version > object.version.0 || entry.version >= min_version {
+        return Ok(());
+    }
+
+    let amendment = Amendment { timestamp: Some(min_version), ..Amendment::default() };
+    match format.amend(corrected.native.clone(), &[amendment]) {
+        Ok(native) if stated_version(format, &native) == Some(min_version) => corrected.native = native,
+        // The document keeps its own version, which the hub maps to the new one.
+        _ => entry.stated_version = Some(entry.version),
+    }
+    entry.version = min_version;
+    Ok(())
 }
 
 fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
@@ -117,6 +143,7 @@ fn label(
         Ok(corrected) => return Ok(Some(corrected)),
         Err(error) => error,
     };
+
     let takes_label = || format.summarise(native).is_ok_and(|all| all.iter().all(|object| object.takes_label(tlp)));
     if error == CorrectionError::Unsupported
         && takes_label()
@@ -141,14 +168,26 @@ fn roles(
         Some(last) if *last as usize >= object.units.len() => return Err(AnswerError::NoUnit(*last)),
         Some(_) => {}
     }
+
     let elements: BTreeSet<_> =
         object.units.numbered(units).filter_map(|(_, unit)| element_of(object, &unit)).collect();
-    let corrected = (!elements.is_empty()).then(|| format.correct(native, &Correction::Role { elements, role }));
-    let corrected =
-        corrected.filter(|result| result.as_ref().err() != Some(&CorrectionError::Unsupported)).transpose()?;
-    let untagged =
-        object.units.numbered(units).filter(|(_, unit)| corrected.is_none() || element_of(object, unit).is_none());
-    entry.roles.extend(untagged.map(|(_, unit)| (fingerprint(format.schema(), &unit), role)));
+    let mut corrected = None;
+    if !elements.is_empty() {
+        match format.correct(native, &Correction::Role { elements, role }) {
+            Ok(document) => corrected = Some(document),
+            // This format has no such tags, so all units are recorded below.
+            Err(CorrectionError::Unsupported) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+
+    for (_, unit) in object.units.numbered(units) {
+        let is_tagged = corrected.is_some() && element_of(object, &unit).is_some();
+        if !is_tagged {
+            entry.roles.insert(fingerprint(format.schema(), &unit), role);
+        }
+    }
+
     Ok(corrected)
 }
 

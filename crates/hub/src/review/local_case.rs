@@ -71,9 +71,9 @@ impl LocalReviewCase {
 
     /// The units with an unknown identifier role.
     pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
-        let asked = self.units();
+        let in_question = self.units();
         let unknown = Some(IdentifierRole::Unknown);
-        let open = object.units.numbered(&asked).filter(|(_, unit)| unit.marking.identifier_role == unknown);
+        let open = object.units.numbered(&in_question).filter(|(_, unit)| unit.marking.identifier_role == unknown);
         open.map(|(position, _)| position).collect()
     }
 }

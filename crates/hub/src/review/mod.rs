@@ -106,15 +106,14 @@ impl ReviewQueueCase {
 
 /// All review cases, oldest first. Unreadable entries are skipped.
 pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, ReviewQueueCase)>, StoreError> {
-    let rows = queue.store.queues.list(Queue::Review, CASES_MAX)?;
-    let read = |(number, entry): (QueueNumber, Vec<u8>)| match ReviewQueueCase::from_bytes(&entry) {
-        Ok(case) => Some((number, case)),
-        Err(error) => {
-            tracing::error!(number = number.0, %error, "an entry of the review queue cannot be read");
-            None
+    let mut readable = Vec::new();
+    for (number, entry) in queue.store.queues.list(Queue::Review, CASES_MAX)? {
+        match ReviewQueueCase::from_bytes(&entry) {
+            Ok(case) => readable.push((number, case)),
+            Err(error) => tracing::error!(number = number.0, %error, "an entry of the review queue cannot be read"),
         }
-    };
-    Ok(rows.into_iter().filter_map(read).collect())
+    }
+    Ok(readable)
 }
 
 /// The number of held objects per log.
@@ -144,16 +143,20 @@ pub struct ReviewBacklog {
 /// Counts the open review cases.
 pub fn waiting(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     let now = queue.log.now();
-    let count = |mut all: ReviewBacklog, (_, case): (QueueNumber, ReviewQueueCase)| {
+    let mut backlog = ReviewBacklog::default();
+    for (_, case) in cases(queue)? {
         match case {
-            ReviewQueueCase::Received(_) => all.received += 1,
-            ReviewQueueCase::Own(_) => all.own += 1,
+            ReviewQueueCase::Received(_) => backlog.received += 1,
+            ReviewQueueCase::Own(_) => backlog.own += 1,
         }
-        all.overdue += u64::from(due(queue, &case) <= now);
-        all.oldest = Some(all.oldest.map_or(case.since(), |oldest| oldest.min(case.since())));
-        all
-    };
-    Ok(cases(queue)?.into_iter().fold(ReviewBacklog::default(), count))
+        if due(queue, &case) <= now {
+            backlog.overdue += 1;
+        }
+        if backlog.oldest.is_none_or(|oldest| case.since() < oldest) {
+            backlog.oldest = Some(case.since());
+        }
+    }
+    Ok(backlog)
 }
 
 /// The deadline of a review case.

@@ -78,109 +78,141 @@ impl ResolvedCases {
     }
 }
 
-/// Opens review cases for the objects of a document, and returns the cases that the document settles.
+/// Opens a review case for each object of a document that raises questions. Returns the earlier cases that the
+/// document resolves or replaces. `operator` is the user who publishes it, if a person does.
 pub fn note(
     queue: &ReviewQueue,
     native: &[u8],
-    plans: &[ReviewCandidate<'_>],
-    order: &PublishParameters,
-    publisher: Option<u32>,
+    candidates: &[ReviewCandidate<'_>],
+    parameters: &PublishParameters,
+    operator: Option<u32>,
 ) -> Result<ResolvedCases, OpenCaseError> {
     // Keyed by UUID, so that the later of two versions in one document wins.
-    let mut new = BTreeMap::new();
-    let mut settled = ResolvedCases::default();
+    let mut new_cases = BTreeMap::new();
+    let mut resolved = ResolvedCases::default();
+
     let mut _prefetch;
-    for (position, planned) in plans.iter().enumerate() {
+    for (position, candidate) in candidates.iter().enumerate() {
+        // Read ahead the rows that the next objects look up.
         if position.is_multiple_of(PREFETCHED) {
-            let uuids = plans.iter().skip(position).take(PREFETCHED).map(|planned| &planned.plan.object);
+            let uuids = candidates.iter().skip(position).take(PREFETCHED).map(|candidate| &candidate.plan.object);
             _prefetch = queue.store.prefetch_cursors(uuids.flat_map(|uuid| [settled_key(uuid), open_key(uuid)]));
         }
-        let uuid = planned.plan.object;
-        let version = planned.plan.version;
+
+        let uuid = candidate.plan.object;
+        let version = candidate.plan.version;
         if is_settled(queue, &uuid, version)? {
             continue;
         }
-        let before = open_case(queue, &uuid)?;
+        let previous = open_case(queue, &uuid)?;
+
         // Resubmitting a released file without its original options must not open a new case.
-        let is_out = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
-        if planned.plan.releases_nothing() && accepted_versions(&queue.store, &uuid)?.iter().any(is_out) {
+        let is_released = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
+        if candidate.plan.releases_nothing() && accepted_versions(&queue.store, &uuid)?.iter().any(is_released) {
             continue;
         }
+
         // Ask about the distribution only for operators' files. Accounts choose their own, and MISP servers have many such events.
-        let distribution = planned.distribution.filter(|_| publisher.is_some() && !queue.drafts.may_have(&uuid));
-        let case = case(queue, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
-        if let Some((number, before)) = before {
+        let mut distribution = candidate.distribution;
+        if distribution.is_some() && (operator.is_none() || queue.drafts.may_have(&uuid)) {
+            distribution = None;
+        }
+
+        let opened_at = previous.as_ref().map(|(_, case)| case.since);
+        let case = case(queue, candidate, parameters, distribution, opened_at);
+        if let Some((number, previous)) = previous {
             // A feed repeats objects every few minutes, sometimes older versions.
-            if before.version > version || Some(&before) == case.as_ref() {
+            if previous.version > version || Some(&previous) == case.as_ref() {
                 continue;
             }
-            let version = (before.version < version).then_some(before.version);
-            settled.0.push(ResolvedCase { uuid, number, version });
+            let superseded = if previous.version < version { Some(previous.version) } else { None };
+            resolved.0.push(ResolvedCase { uuid, number, version: superseded });
         }
-        new.extend(case.map(|case| (uuid, (case, planned))));
+        if let Some(case) = case {
+            new_cases.insert(uuid, (case, candidate));
+        }
     }
-    put(queue, native, new, settled.0.len())?;
-    Ok(settled)
+
+    put(queue, native, new_cases, resolved.0.len())?;
+    Ok(resolved)
 }
 
-/// Stores new cases; `leaving` old ones are about to be closed.
+/// Adds the new cases of the document `native` to the review queue, unless that is full.
 fn put(
     queue: &ReviewQueue,
     native: &[u8],
-    new: BTreeMap<ObjectUuid, (LocalReviewCase, &ReviewCandidate<'_>)>,
-    leaving: usize,
+    new_cases: BTreeMap<ObjectUuid, (LocalReviewCase, &ReviewCandidate<'_>)>,
+    closing_count: usize,
 ) -> Result<(), OpenCaseError> {
-    let Some(format) = new.values().next().map(|(_, planned)| planned.format) else { return Ok(()) };
-    let max = CASES_MAX + leaving;
+    let Some(format) = new_cases.values().next().map(|(_, candidate)| candidate.format) else { return Ok(()) };
+
+    // Cases that are about to be closed do not count towards the limit.
+    let max = CASES_MAX + closing_count;
     if queue.store.queues.count(Queue::Review, max)? >= max {
-        let objects = new.len();
+        let objects = new_cases.len();
         tracing::error!(objects, "the review queue is full: open questions are reported only in the publish response");
         return Ok(());
     }
+
     // Each case stores only its own object, although the document may contain several.
     let texts = format.split(native).map_err(OpenCaseError::Parse)?;
     let mut uuids = Vec::new();
     let mut entries = Vec::new();
-    for (uuid, (case, ReviewCandidate { object, .. })) in new {
+    for (uuid, (case, ReviewCandidate { object, .. })) in new_cases {
         let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
         let document = queue.store.queues.new_document(Queue::Review, &[text])?;
         uuids.push(uuid);
         entries.push(NewQueueEntry { entry: ReviewQueueCase::Own(case).to_bytes(), document });
     }
-    for (uuid, number) in uuids.iter().zip(queue.store.queues.enqueue(Queue::Review, entries)?) {
+
+    // Index the cases by object, so that a later version finds its case.
+    let numbers = queue.store.queues.enqueue(Queue::Review, entries)?;
+    for (uuid, number) in uuids.iter().zip(numbers) {
         queue.store.cursors.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
     }
     Ok(())
 }
 
+/// Builds the review case for an object. Returns `None` if it raises no question, or is classified.
 fn case(
     queue: &ReviewQueue,
-    planned: &ReviewCandidate<'_>,
-    order: &PublishParameters,
+    candidate: &ReviewCandidate<'_>,
+    parameters: &PublishParameters,
     distribution: Option<u8>,
-    since: Option<UnixSeconds>,
+    opened_at: Option<UnixSeconds>,
 ) -> Option<LocalReviewCase> {
     let mut questions = Vec::new();
-    for open in planned.plan.unclear() {
-        questions.push(RuleQuestion { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units });
+    for unclear in candidate.plan.unclear() {
+        questions.push(RuleQuestion {
+            rule: unclear.rule.id.clone(),
+            words: unclear.rule.words.clone(),
+            units: unclear.units,
+        });
     }
     if let Some(words) = distribution.map(distribution_words) {
         questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
     }
-    let object = planned.object;
+    if questions.is_empty() {
+        return None;
+    }
+
     // Classified content is never copied, not even into the review queue.
+    let object = candidate.object;
     let is_classified =
         |marking: &Marking| marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
-    let is_open = !questions.is_empty() && !object.units.markings().any(is_classified);
-    is_open.then(|| LocalReviewCase {
+    if object.units.markings().any(is_classified) {
+        return None;
+    }
+
+    Some(LocalReviewCase {
         uuid: object.uuid,
         version: object.version,
-        title: title(planned.format.schema(), &object.units),
-        source: source_name(planned.format.schema(), &object.units),
+        title: title(candidate.format.schema(), &object.units),
+        source: source_name(candidate.format.schema(), &object.units),
         questions,
-        order: order.without_amendments(),
-        since: since.unwrap_or_else(|| queue.log.now()),
-        overrides: planned.overrides,
+        order: parameters.without_amendments(),
+        since: opened_at.unwrap_or_else(|| queue.log.now()),
+        overrides: candidate.overrides,
     })
 }
 

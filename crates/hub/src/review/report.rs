@@ -31,6 +31,7 @@ fn report(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
         rule.objects += 1;
         rule.units += question.units.len() as u64;
     }
+
     SourceBacklog {
         source: source.to_owned(),
         objects: cases.len() as u64,
@@ -41,12 +42,14 @@ fn report(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
     }
 }
 
-/// Names objects by UUID and title only, never by a value.
+/// Writes a letter that asks a source organisation to label its held objects.
 fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
     let mut text = format!("Subject: please label {} of your objects\n\n", cases.len());
-    let _ =
-        writeln!(text, "Dear colleagues{},\n", if source.is_empty() { String::new() } else { format!(" of {source}") });
+    let affiliation = if source.is_empty() { String::new() } else { format!(" of {source}") };
+    let _ = writeln!(text, "Dear colleagues{affiliation},\n");
     text.push_str("parts of these objects reach nobody, because nothing says how they may be shared or whose identifiers they hold:\n\n");
+
+    // The letter leaves the hub, so it names objects by UUID and title only, never by a value.
     for case in cases.iter().take(OBJECTS_LISTED) {
         let _ = writeln!(text, "* {} {}", case.uuid.hyphenated(), case.title);
         for question in &case.questions {
@@ -56,6 +59,7 @@ fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
     if cases.len() > OBJECTS_LISTED {
         let _ = writeln!(text, "* and {} more", cases.len() - OBJECTS_LISTED);
     }
+
     text.push_str(
         "\nPlease add to each what is missing and publish it again, or tell us:\n\n\
          * a TLP label, exactly `tlp:clear`, `tlp:green`, `tlp:amber`, `tlp:amber+strict` or `tlp:red`, in place of none or of one that\n  \
@@ -66,6 +70,7 @@ fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
     if cases.iter().any(|case| case.asks_distribution()) {
         text.push_str("\nWhere the distribution is too narrow, please set \"Connected communities\" if other hubs may have the event.\n");
     }
+
     text
 }
 

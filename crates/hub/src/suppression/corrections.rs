@@ -96,6 +96,8 @@ impl SuppressionService {
             if version <= newest.version || record.data_key.is_none() || record.units <= 1 {
                 continue;
             }
+
+            // The known correction stands if it is an earlier version, or the same one with at least as many units.
             if let Some(known) = &newest.correction
                 && (known.version, Reverse(known.units)) <= (version, Reverse(record.units))
             {
@@ -106,8 +108,11 @@ impl SuppressionService {
             let schema = self.catalog.formats.schema(&record.format);
             let mut digests = HashSet::new();
             for unit in view.units().iter() {
-                digests.extend(fingerprint::in_unit(schema, &unit).iter().map(|it| self.key.of_fingerprint(it)));
+                for fingerprint in fingerprint::in_unit(schema, &unit) {
+                    digests.insert(self.key.of_fingerprint(&fingerprint));
+                }
             }
+
             let is_direct = self.follows_directly(newest, &record.object, stored)?;
             return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, is_direct, digests }));
         }
@@ -142,19 +147,21 @@ impl SuppressionService {
         };
 
         // The views of one release are adjacent, apart from their key grants. The run that is open at the end is that of `last`.
-        let mut has_views = false;
-        let mut is_known = true;
+        let mut run_has_views = false;
+        let mut run_is_known = true;
         for (index, entry) in (first.index.0..).map(LeafIndex).zip(&entries).skip(1) {
             match entry.leaf.kind {
                 LeafKind::KeyGrant => {}
                 LeafKind::Publish => {
-                    has_views = true;
-                    is_known = is_known || version_at(store, &first.log, index)?.is_some();
+                    run_has_views = true;
+                    run_is_known = run_is_known || version_at(store, &first.log, index)?.is_some();
                 }
-                _ if has_views && !is_known => return Ok(false),
+
+                // Any other leaf ends the run of one release.
+                _ if run_has_views && !run_is_known => return Ok(false),
                 _ => {
-                    has_views = false;
-                    is_known = false;
+                    run_has_views = false;
+                    run_is_known = false;
                 }
             }
         }
@@ -171,9 +178,12 @@ impl Successor<'_> {
         let mut compared = Vec::new();
         for &entry in withdrawal {
             let is_newest = entry.version == newest.version;
+
+            // Nothing is recorded for a version if the reason for the withdrawal is in another entry of the list.
             let is_listed_elsewhere =
                 newest.has_listed_value == Some(true) || (is_exact && self.is_edition && !is_newest);
 
+            // Whatever the successor no longer has may have been that reason.
             let mut left_out = BTreeSet::new();
             if !is_listed_elsewhere {
                 left_out.extend(entry.indexed().filter(|digest| !self.digests.contains(digest)));

@@ -35,6 +35,7 @@ impl SuppressionFile {
                 return (Vec::new(), false);
             }
         };
+
         let mut decoder = minicbor::Decoder::new(&bytes);
         let mut entries = Vec::new();
         while decoder.position() < bytes.len() {

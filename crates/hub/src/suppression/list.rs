@@ -15,6 +15,12 @@ const DIGESTS_MAX: usize = 4_000_000;
 /// The most versions compared for one digest, newest first. Only versions of a single object share a digest that often.
 const VERSIONS_PER_DIGEST_MAX: usize = 64;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MatchedValues {
+    Erased,
+    ErasedAndCorrected,
+}
+
 pub(super) struct SuppressionIndex {
     key: SuppressionKey,
     entries: Vec<SuppressionEntry>,
@@ -32,8 +38,16 @@ pub(super) struct SuppressionIndex {
 impl SuppressionIndex {
     pub(super) fn new(key: SuppressionKey) -> Self {
         let empty = Arc::new(SubjectValueMatcher::of(&key, []));
-        let (entries, positions, index, personal) = Default::default();
-        Self { key, entries, positions, index, digests: 0, personal, values: empty.clone(), erased: empty }
+        Self {
+            key,
+            entries: Vec::new(),
+            positions: BTreeMap::new(),
+            index: BTreeSet::new(),
+            digests: 0,
+            personal: BTreeSet::new(),
+            values: empty.clone(),
+            erased: empty,
+        }
     }
 
     pub(super) fn entries(&self) -> &[SuppressionEntry] {
@@ -74,50 +88,73 @@ impl SuppressionIndex {
                 continue;
             }
             has_values |= !matches!(entry.content, SuppressedContent::Withdrawn(_) | SuppressedContent::Evicted);
-            let position = *self.positions.entry(entry.name.clone()).or_insert(self.entries.len());
-            if let Some(SuppressionEntry { content: SuppressedContent::Withdrawn(earlier), .. }) =
-                self.entries.get(position)
-            {
-                for digest in earlier.indexed() {
-                    self.index.remove(&(digest, position));
-                }
-                self.digests -= earlier.size();
+            self.insert(entry);
+        }
+
+        if has_values {
+            self.values = self.needle(MatchedValues::ErasedAndCorrected);
+            self.erased = self.needle(MatchedValues::Erased);
+        }
+    }
+
+    /// Adds an entry, or replaces the one with its name, and updates the index of digests.
+    fn insert(&mut self, entry: SuppressionEntry) {
+        let position = *self.positions.entry(entry.name.clone()).or_insert(self.entries.len());
+
+        if let Some(replaced) = self.entries.get(position)
+            && let SuppressedContent::Withdrawn(withdrawn) = &replaced.content
+        {
+            for digest in withdrawn.indexed() {
+                self.index.remove(&(digest, position));
             }
-            if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
-                self.index.extend(withdrawn.indexed().map(|digest| (digest, position)));
-                self.digests += withdrawn.size();
-            }
-            self.personal.extend(entry.personal().map(|withdrawn| withdrawn.object));
-            match self.entries.get_mut(position) {
-                Some(earlier) => *earlier = entry,
-                None => self.entries.push(entry),
+            self.digests -= withdrawn.size();
+        }
+
+        if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
+            self.index.extend(withdrawn.indexed().map(|digest| (digest, position)));
+            self.digests += withdrawn.size();
+            if withdrawn.is_personal() {
+                self.personal.insert(withdrawn.object);
             }
         }
-        if has_values {
-            (self.values, self.erased) = (self.needle(true), self.needle(false));
+
+        match self.entries.get_mut(position) {
+            Some(replaced) => *replaced = entry,
+            None => self.entries.push(entry),
         }
     }
 
     /// The versions to evict so that the list fits: superseded ones, then errors, then the oldest. Values are never evicted.
     pub(super) fn surplus(&self) -> Vec<String> {
-        let Some(mut excess) = self.digests.checked_sub(DIGESTS_MAX).filter(|excess| *excess > 0) else {
+        let mut excess = self.digests.saturating_sub(DIGESTS_MAX);
+        if excess == 0 {
             return Vec::new();
-        };
-        let versions = self.entries.iter().enumerate().filter_map(|(at, entry)| Some((entry, self.withdrawn(at)?)));
+        }
+
+        let versions =
+            self.entries.iter().enumerate().filter_map(|(position, entry)| Some((entry, self.withdrawn(position)?)));
         let mut versions: Vec<_> = versions.collect();
-        versions.sort_by_key(|(entry, it)| (it.is_newest, it.class.0 != WithdrawReason::Error, entry.changed));
-        let surplus = versions.into_iter().take_while(|(_, withdrawn)| {
-            let is_needed = excess > 0;
-            excess = excess.saturating_sub(withdrawn.size());
-            is_needed
+        versions.sort_by_key(|(entry, version)| {
+            (version.is_newest, version.class.0 != WithdrawReason::Error, entry.changed)
         });
-        surplus.map(|(entry, _)| entry.name.clone()).collect()
+
+        let mut names = Vec::new();
+        for (entry, version) in versions {
+            if excess == 0 {
+                break;
+            }
+            excess = excess.saturating_sub(version.size());
+            names.push(entry.name.clone());
+        }
+        names
     }
 
-    fn needle(&self, with_corrected: bool) -> Arc<SubjectValueMatcher> {
+    fn needle(&self, matched: MatchedValues) -> Arc<SubjectValueMatcher> {
         let spellings = self.entries.iter().flat_map(|entry| match &entry.content {
             SuppressedContent::Erased(spellings) => spellings.as_slice(),
-            SuppressedContent::Corrected(spellings) if with_corrected => spellings.as_slice(),
+            SuppressedContent::Corrected(spellings) if matched == MatchedValues::ErasedAndCorrected => {
+                spellings.as_slice()
+            }
             _ => &[],
         });
         Arc::new(SubjectValueMatcher::of(&self.key, spellings.copied()))

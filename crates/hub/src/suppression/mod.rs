@@ -72,26 +72,33 @@ impl SuppressionService {
         }
     }
 
-    /// Reads both copies of the list, and merges each into the other.
+    /// Reads both copies of the list, in the database and in the journal file, and merges each into the other.
     pub(crate) fn load(&self) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         let mut list = self.list.write();
+
         let rows = self.catalog.store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
         list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
-        let (mut copied, is_intact) = journal.read();
+
+        let (mut journal_entries, is_intact) = journal.read();
         let is_current =
             |entry: &SuppressionEntry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
-        let is_same = is_intact && copied.len() == list.entries().len() && copied.iter().all(is_current);
-        copied.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
-        if copied.iter().any(|entry| matches!(entry.content, SuppressedContent::Erased(_))) {
+        let copies_agree =
+            is_intact && journal_entries.len() == list.entries().len() && journal_entries.iter().all(is_current);
+
+        // Entries that are newer in the journal were lost when the database was restored from a backup.
+        journal_entries.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
+        if journal_entries.iter().any(|entry| matches!(entry.content, SuppressedContent::Erased(_))) {
+            // The restored database may hold values that were erased after its backup.
             self.catalog.store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
         }
-        if !copied.is_empty() {
-            copied.sort_by_key(|entry| entry.changed);
-            self.catalog.store.cursors.change_cursors(copied.iter().map(row))?;
-            list.extend(copied);
+        if !journal_entries.is_empty() {
+            journal_entries.sort_by_key(|entry| entry.changed);
+            self.catalog.store.cursors.change_cursors(journal_entries.iter().map(row))?;
+            list.extend(journal_entries);
         }
-        if !is_same {
+
+        if !copies_agree {
             journal.replace(list.entries()).unwrap_or_else(journal::warn);
         }
         Ok(())
@@ -102,6 +109,7 @@ impl SuppressionService {
         let Some(name) = spellings.first().map(|canonical| name_of_value(canonical.digest)) else { return Ok(()) };
         let content =
             if is_erased { SuppressedContent::Erased(spellings) } else { SuppressedContent::Corrected(spellings) };
+
         let is_known = |known: &SuppressionEntry| {
             known.content == content || (!is_erased && matches!(known.content, SuppressedContent::Erased(_)))
         };
@@ -114,7 +122,8 @@ impl SuppressionService {
     /// Lets an erased or corrected value be published again; `false` if it is not on the list.
     pub fn allow_value(&self, value: &str) -> Result<bool, ServiceError> {
         let spellings = needle::spellings(&self.key, value)?;
-        Ok(spellings.first().map_or(Ok(false), |canonical| self.allow(&name_of_value(canonical.digest)))?)
+        let Some(canonical) = spellings.first() else { return Ok(false) };
+        Ok(self.allow(&name_of_value(canonical.digest))?)
     }
 
     /// Lets the content of an object's withdrawn versions be published again; `false` if none is on the list.
@@ -153,8 +162,10 @@ impl SuppressionService {
                 SuppressionEntry { name, changed: after_last.max(self.log.now().0), content }
             };
             let entries: Vec<SuppressionEntry> = changes.into_iter().map(entry).collect();
+
             self.catalog.store.cursors.change_cursors(entries.iter().map(row))?;
             journal.append(&entries);
+
             let mut list = self.list.write();
             list.extend(entries);
             changes = list.surplus().into_iter().map(|name| (name, SuppressedContent::Evicted)).collect();

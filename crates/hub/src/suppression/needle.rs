@@ -56,19 +56,23 @@ pub(super) fn spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSp
             "the value must have {CHARS_MIN} to {CHARS_MAX} characters, with a letter or digit among them"
         )));
     }
+
     let observable = Observable::read(value);
     let canonical = observable.to_string();
     let context = if canonical.contains('@') { SpellingContext::Mailbox } else { SpellingContext::Anywhere };
     let mut texts = vec![(canonical.clone(), context), (value.to_owned(), context)];
     if matches!(observable, Observable::Mailbox(_)) {
+        // File names often spell the `@` of an address like this.
         texts.extend(["_", "_at_"].map(|at| (canonical.replace('@', at), SpellingContext::FileName)));
     }
-    let spelling = |(text, context): (String, SpellingContext)| {
+
+    let mut spellings = Vec::new();
+    for (text, context) in texts {
         let tokens: Vec<Token> = tokens(&text).collect();
-        let start = key.filter(&tokens.first()?.text);
-        Some(ValueSpelling { digest: digest(key, tokens.iter()), start, tokens: tokens.len(), context })
-    };
-    let mut spellings: Vec<ValueSpelling> = texts.into_iter().filter_map(spelling).collect();
+        let Some(first) = tokens.first() else { continue };
+        let start = key.filter(&first.text);
+        spellings.push(ValueSpelling { digest: digest(key, tokens.iter()), start, tokens: tokens.len(), context });
+    }
     spellings.dedup();
     Ok(spellings)
 }
@@ -95,12 +99,12 @@ impl SubjectValueMatcher {
     }
 
     pub(super) fn of(key: &SuppressionKey, spellings: impl IntoIterator<Item = ValueSpelling>) -> Self {
-        let mut needle = Self { key: key.clone(), lengths: HashMap::new(), contexts: HashMap::new() };
+        let mut matcher = Self { key: key.clone(), lengths: HashMap::new(), contexts: HashMap::new() };
         for spelling in spellings {
-            needle.lengths.entry(spelling.start).or_default().insert(spelling.tokens);
-            needle.contexts.entry(spelling.digest).or_insert(spelling.context);
+            matcher.lengths.entry(spelling.start).or_default().insert(spelling.tokens);
+            matcher.contexts.entry(spelling.digest).or_insert(spelling.context);
         }
-        needle
+        matcher
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -152,15 +156,18 @@ impl SubjectValueMatcher {
         found
     }
 
-    pub(crate) fn replace<'t>(&self, text: &'t str, with: &str) -> Cow<'t, str> {
+    pub(crate) fn replace<'t>(&self, text: &'t str, replacement: &str) -> Cow<'t, str> {
         let mut replaced = String::new();
-        let mut done = 0;
+        let mut consumed = 0;
         for (found, _) in self.occurrences(text) {
             // An occurrence may overlap the one before.
-            replaced.extend(text.get(done..found.start).into_iter().flat_map(|between| [between, with]));
-            done = done.max(found.end);
+            if let Some(between) = text.get(consumed..found.start) {
+                replaced.push_str(between);
+                replaced.push_str(replacement);
+            }
+            consumed = consumed.max(found.end);
         }
-        if done == 0 { text.into() } else { (replaced + text.get(done..).unwrap_or_default()).into() }
+        if consumed == 0 { text.into() } else { (replaced + text.get(consumed..).unwrap_or_default()).into() }
     }
 
     /// The longest spelling at each token that starts one.
@@ -168,23 +175,46 @@ impl SubjectValueMatcher {
         let mut rest = tokens(text);
         let mut ahead = VecDeque::new();
         let mut behind: [Option<Token>; 2] = [None, None];
+
         std::iter::from_fn(move || {
             loop {
                 let first = ahead.pop_front().or_else(|| rest.next())?;
-                let lengths = self.lengths.get(&self.key.filter(&first.text));
-                let found = lengths.into_iter().flatten().rev().find_map(|length| {
-                    ahead.extend(rest.by_ref().take((length + TAIL_TOKENS_MAX).saturating_sub(ahead.len())));
-                    let (others, tail) = ahead.make_contiguous().split_at_checked(length.saturating_sub(1))?;
-                    let digest = digest(&self.key, std::iter::once(&first).chain(others));
-                    let range = first.range.start..others.last().unwrap_or(&first).range.end;
-                    self.contexts.get(&digest)?.fits(&behind, tail).then_some((range, digest))
-                });
+                let found = self.match_longest(&first, &behind, &mut ahead, &mut rest);
                 behind = [behind[1].take(), Some(first)];
                 if found.is_some() {
                     return found;
                 }
             }
         })
+    }
+
+    /// Finds the longest spelling that starts with the token `first`. `behind` has the tokens before it, and `ahead`
+    /// buffers those after it, which come from `rest`.
+    fn match_longest(
+        &self,
+        first: &Token,
+        behind: &[Option<Token>; 2],
+        ahead: &mut VecDeque<Token>,
+        rest: &mut impl Iterator<Item = Token>,
+    ) -> Option<(Range<usize>, KeyedDigest)> {
+        // The short digest rules out most tokens cheaply.
+        let lengths = self.lengths.get(&self.key.filter(&first.text))?;
+
+        for length in lengths.iter().rev() {
+            // Buffer the spelling and what follows it, which decides whether it stands alone.
+            let missing = (length + TAIL_TOKENS_MAX).saturating_sub(ahead.len());
+            ahead.extend(rest.by_ref().take(missing));
+            let Some((others, tail)) = ahead.make_contiguous().split_at_checked(length.saturating_sub(1)) else {
+                continue;
+            };
+
+            let digest = digest(&self.key, std::iter::once(first).chain(others));
+            if self.contexts.get(&digest).is_some_and(|context| context.fits(behind, tail)) {
+                let last = others.last().unwrap_or(first);
+                return Some((first.range.start..last.range.end, digest));
+            }
+        }
+        None
     }
 }
 
@@ -197,9 +227,11 @@ impl SpellingContext {
             }
             _ => None,
         };
+
         let joined = tail.iter().take_while(|token| token.kind != TokenKind::Separator);
         let last_word = joined.filter(|token| token.kind == TokenKind::Word).last();
         let is_joined = tail.first().is_some_and(|next| next.kind == TokenKind::Joiner) && last_word.is_some();
+
         // In `mail_ann@x.example_2026.eml` the underscores separate. `jo.ann@x.example.eml` is about somebody else.
         let is_file_name = is_joined && last_word.is_some_and(|word| is_file_extension(&word.text));
         match self {
@@ -222,11 +254,19 @@ fn decoded(text: &str) -> Vec<String> {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
         && !text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let file = may_be_file.then(|| BASE64_MIME.decode(text.as_bytes()).ok()).flatten();
-    let file = file.as_deref().or_else(|| (text.contains('=') || text.contains("</")).then_some(text.as_bytes()));
-    let pieces = file.into_iter().flat_map(|file| extract::read(file).pieces).map(|piece| piece.text);
-    let url = (text.contains("//") && !text.contains(char::is_whitespace)).then(|| Observable::read(text).to_string());
-    pieces.chain(url).filter(|other| other != text.trim_end()).collect()
+
+    let mut variants = Vec::new();
+    if may_be_file && let Ok(file) = BASE64_MIME.decode(text.as_bytes()) {
+        variants.extend(extract::read(&file).pieces.into_iter().map(|piece| piece.text));
+    } else if text.contains('=') || text.contains("</") {
+        variants.extend(extract::read(text.as_bytes()).pieces.into_iter().map(|piece| piece.text));
+    }
+    if text.contains("//") && !text.contains(char::is_whitespace) {
+        variants.push(Observable::read(text).to_string());
+    }
+
+    variants.retain(|variant| variant != text.trim_end());
+    variants
 }
 
 /// Every span between two quotes, inclusive. Spans between JSON strings count too, since binary data may precede the JSON.

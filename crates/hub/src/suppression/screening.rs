@@ -149,6 +149,7 @@ impl SuppressionScreener<'_> {
         Ok(None)
     }
 
+    /// Checks whether an object brings back an erased value or withdrawn content, and says which unit does.
     pub(crate) fn check(
         &mut self,
         object: &CtiObject,
@@ -158,42 +159,51 @@ impl SuppressionScreener<'_> {
             Some(position) => Some((SuppressionCause::Erased, Some(position))),
             None => self.withdrawn_content(object, arrival)?,
         };
-        let found = match found {
-            Some((SuppressionCause::Withdrawn { object: withdrawn, .. }, position))
-                if !arrival.by_operator && withdrawn != object.uuid =>
-            {
-                if self.logged.insert(withdrawn) {
-                    tracing::warn!(withdrawn = %withdrawn.hyphenated(), "content of a withdrawn object was sent again");
-                }
-                Some((SuppressionCause::WithdrawnUnnamed, position))
+        let Some((mut cause, position)) = found else { return Ok(None) };
+
+        // A program must not learn the UUID of another withdrawn object. Only the service log names it, once.
+        if let SuppressionCause::Withdrawn { object: withdrawn, .. } = cause
+            && !arrival.by_operator
+            && withdrawn != object.uuid
+        {
+            if self.logged.insert(withdrawn) {
+                tracing::warn!(withdrawn = %withdrawn.hyphenated(), "content of a withdrawn object was sent again");
             }
-            found => found,
+            cause = SuppressionCause::WithdrawnUnnamed;
+        }
+
+        let unit = match position {
+            Some(position) => object.units.get(position).map(|unit| (position, unit.type_name.clone())),
+            None => None,
         };
-        let named = |position: usize| Some((position, object.units.get(position)?.type_name.clone()));
-        Ok(found.map(|(cause, position)| SuppressionMatch { cause, unit: position.and_then(named) }))
+        Ok(Some(SuppressionMatch { cause, unit }))
     }
 
     /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
     fn unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
-        let needle = self.service.values();
+        let matcher = self.service.values();
         let catalog = &self.service.catalog;
-        if needle.is_empty() {
+        if matcher.is_empty() {
             return Ok(None);
         }
-        let found = object.units.iter().map(|unit| needle.found_in(&unit)).enumerate();
+
+        let found = object.units.iter().map(|unit| matcher.found_in(&unit)).enumerate();
         let mut found = found.filter(|(_, digests)| !digests.is_empty()).peekable();
         if found.peek().is_none() {
             return Ok(None);
         }
+
         let mut served = BTreeSet::new();
         if let Some(record) = catalog.current(&object.uuid)?.live().filter(|record| record.origin == catalog.me)
             && let Some(view) = catalog.open_if_readable(&record.object)?
         {
-            view.units().iter().for_each(|unit| served.extend(needle.found_in(&unit)));
+            view.units().iter().for_each(|unit| served.extend(matcher.found_in(&unit)));
         }
         Ok(found.find(|(_, digests)| !digests.is_subset(&served)).map(|(position, _)| position))
     }
 
+    /// Finds a withdrawn version whose content this object brings back. Returns the cause with the position of the
+    /// matching unit, or with none if the object matches as a whole.
     fn withdrawn_content(
         &mut self,
         object: &CtiObject,
@@ -206,47 +216,47 @@ impl SuppressionScreener<'_> {
         if hits.is_empty() {
             return Ok(None);
         }
-        let mut by_version = BTreeMap::<usize, Vec<(KeyedDigest, &DigestMatch)>>::new();
-        for (digest, hit) in &hits {
-            list.holders(*digest).for_each(|position| by_version.entry(position).or_default().push((*digest, hit)));
-        }
-        let is_stated = (arrival.has_stated_version)()?;
-        let is_edition = !is_stated && has_feed_tag(object);
+
+        let has_source_version = (arrival.has_stated_version)()?;
+        let is_edition = !has_source_version && has_feed_tag(object);
         let mut details = None;
-        for (position, mut hits) in by_version.into_iter().rev() {
+        for (position, mut hits) in group_by_version(&list, &hits).into_iter().rev() {
             let Some(withdrawn) = list.withdrawn(position) else { continue };
             if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
                 continue;
             }
+
+            // The source has sent the withdrawn version again, or an older one.
             let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
-            let is_same = withdrawn.is_own && withdrawn.object == object.uuid;
-            if is_same && is_stated && object.version <= withdrawn.version {
+            let is_same_object = withdrawn.is_own && withdrawn.object == object.uuid;
+            if is_same_object && has_source_version && object.version <= withdrawn.version {
                 return Ok(Some((cause, None)));
             }
+
             // A newer version from the source overrides a withdrawal, unless that was for personal data.
-            if is_same && is_stated && !withdrawn.is_personal() {
+            if is_same_object && has_source_version && !withdrawn.is_personal() {
                 continue;
             }
+
             // Feeds that follow the same source agree in their rows without being copies of each other.
-            let is_other_feed = is_edition && !is_same && withdrawn.is_personal();
+            let is_other_feed = is_edition && !is_same_object && withdrawn.is_personal();
             if is_other_feed {
                 hits.retain(|(_, hit)| !hit.is_observation());
             }
 
+            // The whole object is refused if it has all the content of the withdrawn version.
             let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
-            let may_be_copy = is_same || (!is_other_feed && shared > 0 && (withdrawn.is_personal() || !is_stated));
+            let may_be_copy =
+                is_same_object || (!is_other_feed && shared > 0 && (withdrawn.is_personal() || !has_source_version));
             if withdrawn.is_newest && may_be_copy && shared == withdrawn.content.len() {
-                // Changing only the title counts as a correction for a new version of the same object, but not for another object.
-                let rest = || withdrawn.details.iter().chain(withdrawn.title.as_ref().filter(|_| is_same));
                 let details = details.get_or_insert_with(|| self.details(schema, object));
-                if rest().all(|digest| details.contains(digest)) {
-                    [withdrawn.object, object.uuid].iter().try_for_each(|uuid| self.open(uuid))?;
-                    if !rest().chain(&withdrawn.content).all(|digest| self.served.contains_key(digest)) {
-                        return Ok(Some((cause, None)));
-                    }
+                if self.is_unserved_copy(withdrawn, &object.uuid, details)? {
+                    return Ok(Some((cause, None)));
                 }
             }
-            let is_correction = is_same || (withdrawn.is_own && arrival.by_operator);
+
+            // Otherwise a single part may still be refused.
+            let is_correction = is_same_object || (withdrawn.is_own && arrival.by_operator);
             if let Some(hit) = self.returning_part(withdrawn, &hits, is_correction)? {
                 return Ok(Some((cause, hit.source.as_ref().map(|(position, _)| *position))));
             }
@@ -254,6 +264,28 @@ impl SuppressionScreener<'_> {
         Ok(None)
     }
 
+    /// Whether an object that has all the content of a withdrawn version also has all its `details`, and some of this
+    /// is no longer served.
+    fn is_unserved_copy(
+        &mut self,
+        withdrawn: &WithdrawnVersionDigests,
+        object: &ObjectUuid,
+        details: &HashSet<KeyedDigest>,
+    ) -> Result<bool, StoreError> {
+        // Changing only the title counts as a correction for a new version of the same object, but not for another object.
+        let is_same_object = withdrawn.is_own && withdrawn.object == *object;
+        let title = if is_same_object { withdrawn.title } else { None };
+        if !withdrawn.details.iter().chain(&title).all(|digest| details.contains(digest)) {
+            return Ok(false);
+        }
+
+        self.open(&withdrawn.object)?;
+        self.open(object)?;
+        let mut digests = withdrawn.details.iter().chain(&title).chain(&withdrawn.content);
+        Ok(digests.any(|digest| !self.served.contains_key(digest)))
+    }
+
+    /// Finds the digests of an object, and of each of its units, that are on the suppression list.
     fn hits(
         &self,
         list: &SuppressionIndex,
@@ -262,21 +294,27 @@ impl SuppressionScreener<'_> {
     ) -> BTreeMap<KeyedDigest, DigestMatch> {
         let key = &self.service.key;
         let mut hits = BTreeMap::new();
-        let mut look_up = |digest, hit: DigestMatch| {
+
+        // If a digest occurs twice, keep the occurrence with the less restrictive TLP.
+        let mut record_if_listed = |digest, hit: DigestMatch| {
             let is_wider = |known: &DigestMatch| hit.tlp < known.tlp;
             if list.holders(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {
                 hits.insert(digest, hit);
             }
         };
+
+        // The object as a whole: its exact content, and its UUID.
         for digest in key.of_exact(schema, &object.units).into_iter().chain([key.of_object(&object.uuid)]) {
-            look_up(digest, DigestMatch { source: None, tlp: object.marking.tlp });
+            record_if_listed(digest, DigestMatch { source: None, tlp: object.marking.tlp });
         }
+
         for (position, unit) in object.units.iter().enumerate() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
                 let digest = key.of_fingerprint(&fingerprint);
-                look_up(digest, DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
+                record_if_listed(digest, DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
             }
         }
+
         hits
     }
 
@@ -299,8 +337,12 @@ impl SuppressionScreener<'_> {
                 None => is_identity,
                 Some(correction) if correction.left_out.binary_search(digest).is_ok() => {
                     let is_content = withdrawn.content.binary_search(digest).is_ok();
+
+                    // An inexact correction may have dropped a value such as a domain for ordinary reasons.
                     is_identity || (is_content && (correction.is_exact || !hit.is_technical_value()))
                 }
+
+                // The owner's next version kept this part, so it was not the reason.
                 Some(_) => false,
             };
 
@@ -321,10 +363,13 @@ impl SuppressionScreener<'_> {
         hit: &DigestMatch,
         tlp: Tlp,
     ) -> Result<bool, StoreError> {
-        let is_known = |this: &Self| this.served.get(&digest).is_some_and(|served| *served <= tlp);
         self.open(withdrawn)?;
+        if self.is_cached_as_served(digest, tlp) {
+            return Ok(true);
+        }
+
+        // Other objects may have it too. The catalog can be searched for elements and values, but not for text.
         let term = match hit.source.as_ref().map(|(_, fingerprint)| fingerprint) {
-            _ if is_known(self) => return Ok(true),
             Some(Fingerprint::Version { element, .. } | Fingerprint::Element { element, .. }) => {
                 SearchTerm::Element(*element)
             }
@@ -333,15 +378,26 @@ impl SuppressionScreener<'_> {
             }
             Some(Fingerprint::Text(_)) | None => return Ok(false),
         };
+
         let service = self.service;
-        for record in service.catalog.scan(&Query { terms: vec![vec![term]], ..Query::default() }).take(CANDIDATES_MAX)
-        {
+        let query = Query { terms: vec![vec![term]], ..Query::default() };
+        for record in service.catalog.scan(&query).take(CANDIDATES_MAX) {
             self.open(&record?.object.uuid)?;
-            if is_known(self) {
+            if self.is_cached_as_served(digest, tlp) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    fn is_cached_as_served(&self, digest: KeyedDigest, tlp: Tlp) -> bool {
+        self.served.get(&digest).is_some_and(|served| *served <= tlp)
+    }
+
+    /// Caches a digest with the least restrictive TLP under which it is served.
+    fn cache_digest(&mut self, digest: KeyedDigest, tlp: Tlp) {
+        let widest = self.served.entry(digest).or_insert(tlp);
+        *widest = tlp.min(*widest);
     }
 
     /// Caches the digests of an object's served version.
@@ -350,21 +406,40 @@ impl SuppressionScreener<'_> {
         if !self.opened.insert(*uuid) {
             return Ok(());
         }
+
         let Some(record) = catalog.current(uuid)?.live() else { return Ok(()) };
         let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(()) };
         let schema = catalog.formats.schema(&record.format);
-        let mut add = |digest, tlp: Tlp| {
-            let widest = self.served.entry(digest).or_insert(tlp);
-            *widest = tlp.min(*widest);
-        };
-        key.of_exact(schema, view.units()).into_iter().chain([key.of_object(uuid)]).for_each(|it| add(it, Tlp::Clear));
+
+        for digest in key.of_exact(schema, view.units()) {
+            self.cache_digest(digest, Tlp::Clear);
+        }
+        self.cache_digest(key.of_object(uuid), Tlp::Clear);
+
         for unit in view.units().iter() {
-            let fingerprints = fingerprint::in_unit(schema, &unit).into_iter().map(|it| key.of_fingerprint(&it));
-            let details = key.of_details(schema, &unit).into_iter().map(|(digest, _)| digest);
-            fingerprints.chain(details).for_each(|digest| add(digest, unit.marking.tlp));
+            for fingerprint in fingerprint::in_unit(schema, &unit) {
+                self.cache_digest(key.of_fingerprint(&fingerprint), unit.marking.tlp);
+            }
+            for (digest, _) in key.of_details(schema, &unit) {
+                self.cache_digest(digest, unit.marking.tlp);
+            }
         }
         Ok(())
     }
+}
+
+/// Groups hits by the list position of each withdrawn version that has their digest.
+fn group_by_version<'h>(
+    list: &SuppressionIndex,
+    hits: &'h BTreeMap<KeyedDigest, DigestMatch>,
+) -> BTreeMap<usize, Vec<(KeyedDigest, &'h DigestMatch)>> {
+    let mut by_version = BTreeMap::<usize, Vec<_>>::new();
+    for (digest, hit) in hits {
+        for position in list.holders(*digest) {
+            by_version.entry(position).or_default().push((*digest, hit));
+        }
+    }
+    by_version
 }
 
 fn has_feed_tag(object: &CtiObject) -> bool {

@@ -29,9 +29,11 @@ pub(crate) fn pending_rows<'r>(
     // Skip copies that were never served: no client can send them back, and their ids may belong to somebody else.
     let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
     let mut copies: Vec<_> = withdrawn.filter(|(record, _)| record.data_key.is_some() && was_served(record)).collect();
+
     // Of several views of one version, the fullest is written last.
     copies.sort_by_key(|(record, _)| (record.object.version, record.units));
     let newest: BTreeMap<_, _> = copies.iter().map(|(record, _)| (record.object.uuid, record.object.version)).collect();
+
     let row = |(record, class): (&ObjectRecord, WithdrawReason)| {
         let ObjectRef { uuid, version, .. } = record.object;
         let pending = (record.object, WithdrawCode(class), newest.get(&uuid) == Some(&version));
@@ -51,34 +53,41 @@ impl SuppressionService {
         if self.has_pending.swap(false, Ordering::SeqCst) {
             // A correction is often stored before its withdrawal.
             *compared = None;
-            self.add_pending()?;
+            // After a failure, the next call tries again.
+            self.add_pending().inspect_err(|_| self.notice_pending())?;
         }
 
         *compared = self.note_corrections(*compared)?;
         Ok(())
     }
 
+    /// Moves the queued withdrawn versions into the suppression list, a page at a time.
     fn add_pending(&self) -> Result<(), StoreError> {
         let store = &self.catalog.store;
-        let work = || loop {
+        loop {
             let rows = store.cursors.cursors_from(PENDING, "", PAGE)?;
             if rows.is_empty() {
                 return Ok(());
             }
+
             let mut changes = BTreeMap::<String, SuppressedContent>::new();
             for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
-                let entry = self.entry_of(&object, class, is_newest)?;
+                let Some(entry) = self.entry_of(&object, class, is_newest)? else { continue };
                 let name = name_of_version(&object.uuid, object.version);
+
                 // If a version was withdrawn twice, keep the first class other than `error`. Personal data sorts first of those.
-                if !matches!(changes.get(&name), Some(SuppressedContent::Withdrawn(it)) if it.class.0 != WithdrawReason::Error)
+                if let Some(SuppressedContent::Withdrawn(earlier)) = changes.get(&name)
+                    && earlier.class.0 != WithdrawReason::Error
                 {
-                    changes.extend(entry.map(|entry| (name, SuppressedContent::Withdrawn(entry))));
+                    continue;
                 }
+                changes.insert(name, SuppressedContent::Withdrawn(entry));
             }
+
+            // Delete the queue's rows last, so that a crash loses no entry.
             self.put(changes.into_iter().collect())?;
             store.cursors.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
-        };
-        work().inspect_err(|_: &StoreError| self.notice_pending())
+        }
     }
 
     /// Computes the digests of a withdrawn version. `None` if it is unreadable, or its existing entry needs no update.
@@ -88,17 +97,14 @@ impl SuppressionService {
         class: WithdrawCode,
         is_newest: bool,
     ) -> Result<Option<WithdrawnVersionDigests>, StoreError> {
-        let name = name_of_version(&object.uuid, object.version);
-        let is_settled = self.list.read().get(&name).is_some_and(|known| match &known.content {
-            SuppressedContent::Withdrawn(known) => {
-                known.class == class
-                    || known.class.0 == WithdrawReason::PersonalData
-                    || class.0 == WithdrawReason::Error
-            }
-            _ => true,
-        });
-        let Some(record) = self.catalog.store.objects.object(object)?.filter(|_| !is_settled) else { return Ok(None) };
+        let is_up_to_date = self.is_entry_up_to_date(object, class);
+        let Some(record) = self.catalog.store.objects.object(object)? else { return Ok(None) };
+        if is_up_to_date {
+            return Ok(None);
+        }
         let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
+
+        // A value that this hub has erased has an entry of its own, which explains the withdrawal.
         let is_own = record.origin == self.catalog.me;
         let listed = self.values();
         let has_listed_value = is_own && !listed.is_empty() && view.units().iter().any(|unit| listed.is_in_unit(&unit));
@@ -119,16 +125,31 @@ impl SuppressionService {
         entry.fill(&self.key, self.catalog.formats.schema(&record.format), view.units());
         Ok(Some(entry))
     }
+
+    /// Whether a version has an entry that a withdrawal of this class must not replace.
+    fn is_entry_up_to_date(&self, object: &ObjectRef, class: WithdrawCode) -> bool {
+        let list = self.list.read();
+        let Some(entry) = list.get(&name_of_version(&object.uuid, object.version)) else { return false };
+        let SuppressedContent::Withdrawn(known) = &entry.content else { return true };
+
+        // Personal data outranks every other class, and an error outranks none.
+        known.class == class || known.class.0 == WithdrawReason::PersonalData || class.0 == WithdrawReason::Error
+    }
 }
 
 impl WithdrawnVersionDigests {
+    /// Computes the digests by which the units of this withdrawn version are recognised if they come back.
     fn fill(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
         let is_personal = self.is_personal();
+
         // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own objects and
         // withdrawals for an error are exempt, because they may be corrected.
         let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
+
         for unit in units.iter() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
+                // An identity is refused by itself. Values and texts are kept only after a withdrawal for personal
+                // data.
                 let (is_identity, is_content) = match fingerprint {
                     Fingerprint::Version { .. } => (true, false),
                     Fingerprint::Element { is_versioned, .. } | Fingerprint::Observation { is_versioned, .. } => {
@@ -137,19 +158,29 @@ impl WithdrawnVersionDigests {
                     Fingerprint::Value { is_personal: is_of_person, .. } => (is_personal && is_of_person, is_personal),
                     Fingerprint::Text(_) => (false, is_personal),
                 };
+
                 let digest = key.of_fingerprint(&fingerprint);
-                self.identities.extend(is_identity.then_some(digest));
-                self.content.extend(is_content.then_some(digest));
+                if is_identity {
+                    self.identities.push(digest);
+                }
+                if is_content {
+                    self.content.push(digest);
+                }
             }
+
+            // Only the newest version is compared as a whole, because a correction may revert to an earlier one.
             if is_personal && self.is_newest {
                 for (digest, is_title) in key.of_details(schema, &unit) {
                     if is_title { self.title = Some(digest) } else { self.details.push(digest) }
                 }
             }
         }
+
         if !is_personal && self.is_newest {
             self.content = key.of_exact(schema, units);
         }
+
+        // Screening uses binary search.
         for digests in [&mut self.identities, &mut self.content, &mut self.details] {
             digests.sort_unstable();
             digests.dedup();

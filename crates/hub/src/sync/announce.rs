@@ -13,6 +13,7 @@ use super::Replicator;
 use crate::log::relay::may_gossip;
 use crate::log::status::LogStatus;
 
+/// Handles the events of the log writer: announces what it has signed, and reports why it cannot sign.
 pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<WriterEvent>, sign_us: Arc<AtomicU64>) {
     while let Some(event) = events.recv().await {
         match event {
@@ -23,6 +24,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                     tracing::error!(%error, "cannot record that the log has its first signature");
                 }
                 sign_us.store(flush.sign_us, Ordering::Relaxed);
+
                 if let Some(announcement) = cresset_tasks::block_in_place(|| announcement(&sync, flush))
                     && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
                 {
@@ -30,6 +32,8 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                 }
                 sync.log.outbox.notify_one();
             }
+
+            // Before it signs anything, the writer compares its log with the peers' copies.
             WriterEvent::AskPeers => sync.log.state.ask.notify_one(),
             WriterEvent::GateOpened(opening) => {
                 sync.log.state.set(LogStatus::Writer);
@@ -39,6 +43,8 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                 tracing::warn!(%hub, size = head.size.0, "a peer holds more of this log: this disk was restored; pulling the log back");
                 sync.log.state.behind.notify_one();
             }
+
+            // These stop the log until somebody intervenes.
             WriterEvent::Diverged { hub, head } => {
                 tracing::error!(%hub, size = head.size.0, "a peer holds another history of this log; nothing is signed");
                 sync.log.state.set(LogStatus::Diverged { hub, size: head.size });
@@ -55,6 +61,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                     "another process changed the anti-rollback fence, or this log signed two histories; nothing is signed any more"
                 )
             }
+
             // The key store already logs when a token disconnects and reconnects. This event repeats twice a second in between.
             WriterEvent::TokenTrouble(error) if error.is_transient() => {
                 tracing::debug!(%error, "the token did not sign")
@@ -75,12 +82,16 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
 fn announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
     let directory = sync.membership.snapshot().directory.clone();
     let is_known = directory.log(&sync.log.id)?.parse_note(&flush.note).is_ok();
+
     let may_deliver = sync.log.may_deliver();
     let inline = choose_inline(flush.first, &flush.entries, |_, entry| {
         let header = EnvelopeHeader::from_wire(entry.header.as_ref()?, &sync.log.consortium, &sync.log.id).ok()?;
-        (may_deliver && may_gossip(&sync.log, header.terms().relay))
-            .then(|| sync.store.envelopes.envelope(&header.digest()).ok().flatten())?
+        if !may_deliver || !may_gossip(&sync.log, header.terms().relay) {
+            return None;
+        }
+        sync.store.envelopes.envelope(&header.digest()).ok().flatten()
     });
+
     is_known.then_some(Announcement {
         log: sync.log.id,
         note: flush.note,

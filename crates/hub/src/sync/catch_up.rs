@@ -21,6 +21,7 @@ pub(crate) async fn before_serving(sync: &Replicator, max_wait: Duration) {
     if sync.ingest.catalog.head().is_ok_and(|head| head == Cursor::START) {
         return;
     }
+
     let deadline = Instant::now() + WAIT_MAX;
     let mut is_current = max_wait.is_zero() || mirror(sync, max_wait, deadline).await;
     while withdrawals::follow_once(sync) {
@@ -29,45 +30,66 @@ pub(crate) async fn before_serving(sync: &Replicator, max_wait: Duration) {
             break;
         }
     }
+
     if !is_current {
         tracing::warn!("starting without the newest entries of other hubs: their withdrawals apply as they arrive");
     }
 }
 
-/// Returns whether the logs are up to date.
+/// Waits until this hub's copies of the logs are as long as its peers report. Returns `false` at the `deadline`, or
+/// after `max_wait` without progress.
 async fn mirror(sync: &Replicator, max_wait: Duration, deadline: Instant) -> bool {
     let snapshot = sync.membership.snapshot();
     let others = snapshot.active().into_iter().map(|hub| hub.id);
-    let mut unasked: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
-    let mut sizes: BTreeMap<LogId, u64> = BTreeMap::new();
+    let mut unanswered: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
+
+    let mut reported_sizes: BTreeMap<LogId, u64> = BTreeMap::new();
     let mut first_answer = None;
-    let mut progress = Instant::now();
-    let mut missing = 0;
-    while Instant::now() < deadline.min(progress + max_wait) {
-        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unasked.contains(&peer.hub));
+    let mut last_progress = Instant::now();
+    let mut last_missing = 0;
+
+    while Instant::now() < deadline.min(last_progress + max_wait) {
+        // Ask the connected peers that have not answered yet, and keep the largest size of each log.
+        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unanswered.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {
             (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare(sync, peer.hub)).await)
         });
         for (hub, heads) in futures::future::join_all(comparisons).await {
             let Ok(Ok(heads)) = heads else { continue };
-            unasked.remove(&hub);
+            unanswered.remove(&hub);
             first_answer.get_or_insert_with(Instant::now);
             for head in heads {
-                let size = sizes.entry(head.log).or_default();
+                let size = reported_sizes.entry(head.log).or_default();
                 *size = head.size.0.max(*size);
             }
         }
-        let growing = sizes.iter().filter(|(log, _)| !matches!(sync.store.logs.frozen_at(log), Ok(Some(_))));
-        let lacking =
-            growing.map(|(log, size)| size.saturating_sub(sync.store.logs.log_size(log).map_or(0, |held| held.0)));
-        let lacking = lacking.fold(0, u64::saturating_add);
-        if lacking == 0 && (unasked.is_empty() || first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS)) {
+
+        // Every hub mirrors every log, so after the first answer the others get only a short time.
+        let missing = count_missing_leaves(sync, &reported_sizes);
+        let has_enough_answers =
+            unanswered.is_empty() || first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS);
+        if missing == 0 && has_enough_answers {
             return true;
         }
-        if std::mem::replace(&mut missing, lacking) != lacking {
-            progress = Instant::now();
+
+        if missing != last_missing {
+            last_missing = missing;
+            last_progress = Instant::now();
         }
         tokio::time::sleep(POLL_PERIOD).await;
     }
     false
+}
+
+/// Counts the leaves that the mirrors lack to reach these sizes. A frozen log does not grow, and is left out.
+fn count_missing_leaves(sync: &Replicator, sizes: &BTreeMap<LogId, u64>) -> u64 {
+    let mut missing = 0_u64;
+    for (log, size) in sizes {
+        if matches!(sync.store.logs.frozen_at(log), Ok(Some(_))) {
+            continue;
+        }
+        let mirrored = sync.store.logs.log_size(log).map_or(0, |mirrored| mirrored.0);
+        missing = missing.saturating_add(size.saturating_sub(mirrored));
+    }
+    missing
 }

@@ -126,30 +126,37 @@ fn erase_stale_cards(sync: &Replicator) -> Result<(), ContactsError> {
     Ok(())
 }
 
+/// Sends this hub's contact card to the hubs that lack it, and destroys the envelopes of the card that it replaces.
 fn send(sync: &Replicator) -> Result<(), ContactsError> {
     let Some(mut card) = own(sync)? else { return Ok(()) };
     let snapshot = sync.membership.snapshot();
     if sync.log.may_release().is_err() || sync.first_contact.check(sync.log.now()).is_err() {
         return Ok(erase_replaced(sync, &card)?);
     }
-    let before = sent(sync)?;
+
+    // Issue an old card again, because recipients destroy one that is not renewed. Also correct a date in the
+    // future.
+    let previous = sent(sync)?;
     let now = sync.log.now();
     let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
-    if before.issued == card.issued && (is_old || is_after(card.issued, now)) {
+    if previous.issued == card.issued && (is_old || is_after(card.issued, now)) {
         sync.store.put_contacts(&sync.me, now, now, &card.card)?;
         card.issued = now;
     }
-    let is_new = before.issued != card.issued || before.log != Some(sync.log.id);
+
+    // A new card, or a new generation of the log, starts with no recipients.
+    let is_new = previous.issued != card.issued || previous.log != Some(sync.log.id);
     let mut next = if is_new {
         ContactCardDeliveryState { issued: card.issued, log: Some(sync.log.id), ..ContactCardDeliveryState::default() }
     } else {
-        before.clone()
+        previous.clone()
     };
     let lacking: Vec<HubId> =
         recipients(&snapshot, &sync.me).into_iter().filter(|hub| !next.to.contains(hub)).collect();
     if lacking.is_empty() && !is_new {
         return Ok(());
     }
+
     let maker = sync.log.maker(false);
     let mut leaves = Vec::new();
     for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
@@ -158,17 +165,20 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
         leaves.push(leaf);
     }
     next.to.extend(lacking);
+
     // Record the envelopes before they exist, or a crash could leave one that is never destroyed.
-    let mut replaced = before.envelopes.clone();
+    let mut replaced = previous.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
-    let noted = ContactCardDeliveryState { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..before };
-    sync.store.cursors.set_cursor(SENT, &codec::encode(&noted))?;
+    let interim = ContactCardDeliveryState { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..previous };
+    sync.store.cursors.set_cursor(SENT, &codec::encode(&interim))?;
+
     if !leaves.is_empty() {
         match sync.log.writer.append_and_wait(leaves, Lane::Normal) {
-            answer if is_durable(&answer) => {}
-            answer => return Err(ContactsError::NotWritten(format!("{answer:?}"))),
+            response if is_durable(&response) => {}
+            response => return Err(ContactsError::NotWritten(format!("{response:?}"))),
         }
     }
+
     for header in &replaced {
         sync.store.envelopes.erase_envelope(header)?;
     }
@@ -213,11 +223,14 @@ fn sent(sync: &Replicator) -> Result<ContactCardDeliveryState, StoreError> {
     let bytes = sync.store.cursors.cursor(SENT)?;
     let mut sent: ContactCardDeliveryState =
         bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();
+
     if sent.envelopes.len() > ENVELOPES_UNASKED_MAX {
         let mut known = Vec::new();
         for header in sent.envelopes {
-            let standing = sync.store.envelopes.status(&header)?;
-            known.extend(standing.filter(|standing| standing.holding != EnvelopeRetention::Erased).map(|_| header));
+            let status = sync.store.envelopes.status(&header)?;
+            if status.is_some_and(|status| status.holding != EnvelopeRetention::Erased) {
+                known.push(header);
+            }
         }
         sent.envelopes = known;
     }

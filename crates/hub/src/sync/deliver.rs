@@ -26,7 +26,7 @@ use crate::log::outbox::{self, NEVER, find_leaf};
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
 /// After a start, deliveries wait until a third hub confirms who was suspended or removed meanwhile, but no longer than
 /// this: in a crisis the recipient may be the only hub left.
-const TELLING_MAX: Duration = Duration::from_secs(600);
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(600);
 const DELIVERIES_PER_ROUND: usize = 64;
 const OUTBOX_READ_MAX: usize = 4_096;
 /// Milliseconds between the first tries of an urgent delivery, while its recipient does not have the leaf yet.
@@ -36,30 +36,40 @@ const BACKOFF_S_MAX: u64 = 300;
 /// Empties the outbox for as long as the node runs.
 pub async fn run(sync: Arc<Replicator>) {
     let start = Instant::now();
-    let mut connected = BTreeSet::new();
+    let mut previously_connected = BTreeSet::new();
     let mut senders = BTreeMap::new();
     let mut tasks = JoinSet::new();
+
     // If a sender panics, the supervisor starts all of them again.
     while tasks.try_join_next().is_none() {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
         let snapshot = sync.membership.snapshot();
+
         // A restored disk may still queue what was withdrawn since.
         if !sync.log.may_deliver() || !sync.log.writer.status().gate_open {
             continue;
         }
-        let nobody_tells = snapshot.active().len() <= 2 || start.elapsed() >= TELLING_MAX;
-        let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
-        let hubs: BTreeSet<HubId> = hubs.collect();
-        for hub in hubs.difference(&connected) {
+
+        // There is no third hub that could confirm the membership, or none has done so in time.
+        let skip_confirmation = snapshot.active().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
+
+        // A hub that has just connected gets its deliveries without further back-off.
+        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited);
+        let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
+        for hub in hubs.difference(&previously_connected) {
             if let Err(error) = cresset_tasks::block_in_place(|| make_due(&sync, hub)) {
                 tracing::error!(%hub, %error, "the outbox cannot be written");
             }
         }
-        connected.clone_from(&hubs);
-        // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
-        let hubs = hubs.into_iter().filter(|hub| nobody_tells || sync.membership.is_confirmed_beside(hub));
-        // One task per hub, so that a stalled peer does not block the others.
+        previously_connected.clone_from(&hubs);
+
         for hub in hubs {
+            // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
+            if !skip_confirmation && !sync.membership.is_confirmed_beside(&hub) {
+                continue;
+            }
+
+            // One task per hub, so that a stalled peer does not block the others.
             let wake = senders.entry(hub).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
                 tasks.spawn_boxed(send_due(sync.clone(), hub, wake.clone()));
@@ -72,11 +82,12 @@ pub async fn run(sync: Arc<Replicator>) {
 
 /// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.
 pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
-    let queued = sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)?;
-    let mut waiting = queued.into_iter().filter(|(_, delivery)| delivery.next_try > sync.log.now());
-    waiting.try_for_each(|(number, delivery)| {
-        sync.store.queues.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })
-    })
+    for (number, delivery) in sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)? {
+        if delivery.next_try > sync.log.now() {
+            sync.store.queues.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })?;
+        }
+    }
+    Ok(())
 }
 
 /// Sends one hub what is due, whenever it is woken.
@@ -87,6 +98,7 @@ async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
             tracing::error!(%error, "the outbox cannot be read");
             Vec::new()
         });
+
         for (is_urgent, number, delivery) in due {
             let pauses: &[u64] = if is_urgent && delivery.attempts == 0 { &URGENT_PAUSES_MS } else { &[] };
             let mut pauses = pauses.iter();
@@ -104,6 +116,7 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
     if queued.is_empty() {
         return Ok(Vec::new());
     }
+
     // Urgency may be misread for entries of an earlier log generation, which affects only the delivery order.
     let size = sync.store.logs.log_size(&sync.log.id)?;
     let indexes = queued.iter().filter_map(|(_, delivery)| delivery.index).filter(|index| index.0 < size.0);
@@ -111,7 +124,11 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
     let entries = indexes.iter().zip(sync.store.logs.entries_at(&sync.log.id, &indexes).unwrap_or_default());
     let urgent: BTreeSet<_> =
         entries.filter(|(_, entry)| entry.leaf.flags.urgent).map(|(index, _)| Some(*index)).collect();
-    let mut due = Vec::from_iter(queued.into_iter().map(|(number, it)| (urgent.contains(&it.index), number, it)));
+
+    let mut due = Vec::new();
+    for (number, delivery) in queued {
+        due.push((urgent.contains(&delivery.index), number, delivery));
+    }
     due.sort_by_key(|(is_urgent, ..)| !*is_urgent);
     due.truncate(DELIVERIES_PER_ROUND);
     Ok(due)
@@ -121,10 +138,12 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
 async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Option<u64>) -> Option<u64> {
     let to = queued.to;
     let snapshot = sync.membership.snapshot();
+
     // Check again: a round can begin long after the task was woken.
     if !sync.log.may_deliver() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
         return None;
     }
+
     let prepared = cresset_tasks::block_in_place(|| prepare(sync, &queued));
     let outcome = match prepared {
         Ok(Some(delivery)) => sync.network.deliver(to, &delivery).await,
@@ -140,7 +159,9 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
             return None;
         }
     };
-    let stored = match outcome {
+
+    // The recipient's response decides whether the delivery is finished, parked or retried.
+    let outbox_update = match outcome {
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
             cresset_tasks::block_in_place(|| outbox::finish(&sync.log, number, &queued))
         }
@@ -153,12 +174,13 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery failed; retrying later");
             let attempts = queued.attempts.saturating_add(1);
-            let pause = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
-            let next_try = UnixSeconds(sync.log.now().0 + pause);
+            let backoff_s = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
+            let next_try = UnixSeconds(sync.log.now().0 + backoff_s);
             sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
         }
     };
-    if let Err(error) = stored {
+
+    if let Err(error) = outbox_update {
         tracing::error!(%to, %error, "the outbox cannot be written");
     }
     None
@@ -170,6 +192,7 @@ fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, Store
     let Some((log, leaf, digest)) = find_leaf(&sync.log, index, &queued.body) else { return Ok(None) };
     let Some(head) = sync.store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
     let Some(envelope) = sync.store.envelopes.envelope(&digest)? else { return Ok(None) };
+
     let tree = sync.store.logs.tree(&log)?;
     let Ok(proof) = prove_inclusion(&tree, index, head.head.size) else { return Ok(None) };
     let header = queued.body.clone();
@@ -189,14 +212,40 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     if sync.log.leaving.is_ordered() {
         return Err(RequestRejection::NotAllowed);
     }
-    let head = delivery.head;
+
+    let header = verify_delivery(sync, from, &delivery)?;
+    check_against_mirror(sync, &delivery.head)?;
+
+    // The sender keeps trying, so the envelope arrives once this hub is upgraded.
+    let Some(header) = header else {
+        let DeliveryHead { log, index, .. } = delivery.head;
+        ingest::defer(&sync.ingest, &log, index, DeferredRetry::Delivery, "unknown envelope header")
+            .map_err(|_| RequestRejection::Failed)?;
+        return Err(RequestRejection::Busy);
+    };
+
+    ingest_delivery(sync, delivery, header)
+}
+
+/// Verifies that the sender has logged and signed exactly this envelope. Returns its header, if this version can read it.
+fn verify_delivery(
+    sync: &Replicator,
+    from: HubId,
+    delivery: &Delivery,
+) -> Result<Option<EnvelopeHeader>, RequestRejection> {
+    let head = &delivery.head;
+
+    // A hub may deliver only from its own log.
     let snapshot = sync.membership.snapshot();
-    let known =
-        snapshot.directory.log(&head.log).filter(|known| known.hub == from).ok_or(RequestRejection::NotAllowed)?;
+    let sender_log =
+        snapshot.directory.log(&head.log).filter(|log| log.hub == from).ok_or(RequestRejection::NotAllowed)?;
+
     let kind = head.leaf.kind;
     if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
         return Err(RequestRejection::Invalid);
     }
+
+    // The leaf commits to the header, and the header to the body.
     let digest = header_digest_of_wire(&head.header, &sync.log.consortium, &head.log)
         .map_err(|_| RequestRejection::DoesNotVerify)?;
     // `None` for a header from a later version: its digest can be checked, the body cannot.
@@ -204,39 +253,60 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
         return Err(RequestRejection::Invalid);
     }
-    let header_fits = digest.0 == head.leaf.binding.0
+    let leaf_binds_envelope = digest.0 == head.leaf.binding.0
         && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
-    let note = known.parse_note(&head.note).map_err(|error| match error {
+
+    // The leaf must be under a checkpoint that the sender has signed.
+    let note = sender_log.parse_note(&head.note).map_err(|error| match error {
         // Our roster may be older than the sender's.
         NoteVerifyError::UnknownKeys => RequestRejection::Busy,
         _ => RequestRejection::DoesNotVerify,
     })?;
-    let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| RequestRejection::DoesNotVerify)?;
+    let checkpoint =
+        sender_log.verify_note(note, &cresset_crypto::Verifier).map_err(|_| RequestRejection::DoesNotVerify)?;
+
     // The sender may have shown this checkpoint to nobody else, so check it for a fork too.
     let _ = sync.notes.try_send((from, head.log, head.note.clone()));
+
     let tree = &checkpoint.checkpoint;
-    if !header_fits || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err() {
+    if !leaf_binds_envelope
+        || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err()
+    {
         return Err(RequestRejection::DoesNotVerify);
     }
+
+    Ok(header)
+}
+
+/// Checks that a delivered leaf is the one in this hub's copy of the sender's log.
+fn check_against_mirror(sync: &Replicator, head: &DeliveryHead) -> Result<(), RequestRejection> {
     // A leaf after a fork is not trusted, and the mirror may never reach it.
     if sync.store.logs.is_behind_fork(&head.log, head.index).map_err(|_| RequestRejection::Failed)? {
         return Err(RequestRejection::DoesNotVerify);
     }
+
     // The mirror must have the same leaf, or the sender could show this hub a history that nobody else sees.
     let mirrored = sync.store.logs.entry(&head.log, head.index).map_err(|_| RequestRejection::Busy)?;
     if mirrored.leaf != head.leaf {
         return Err(RequestRejection::DoesNotVerify);
     }
-    let DeliveryHead { log, index, leaf, .. } = head;
-    let Some(header) = header else {
-        ingest::defer(&sync.ingest, &log, index, DeferredRetry::Delivery, "unknown envelope header")
-            .map_err(|_| RequestRejection::Failed)?;
-        return Err(RequestRejection::Busy);
-    };
+    Ok(())
+}
+
+/// Passes a verified delivery to ingest, and turns the outcome into the response for its sender.
+fn ingest_delivery(
+    sync: &Replicator,
+    delivery: Delivery,
+    header: EnvelopeHeader,
+) -> Result<DeliveryAck, RequestRejection> {
+    let DeliveryHead { log, index, leaf, .. } = delivery.head;
+
     // If this hub keeps the sender's backups, it stores the envelope although it cannot decrypt it.
-    let kept = (opening_backup::may_be_backup(&header)
-        && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
-    .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
+    let mut backup = None;
+    if opening_backup::may_be_backup(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me) {
+        backup = Some((header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
+    }
+
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
     match ingest::take(&sync.ingest, received) {
@@ -244,11 +314,12 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
         Ok(IngestOutcome::Deferred) => Err(RequestRejection::Busy),
         Ok(IngestOutcome::NotForUs) => {
-            let (digest, kept) = kept.ok_or(RequestRejection::NotAllowed)?;
-            sync.store.envelopes.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {
+            let (digest, bytes) = backup.ok_or(RequestRejection::NotAllowed)?;
+            if let Err(error) = sync.store.envelopes.keep_backup(&log, &digest, &bytes) {
                 tracing::error!(%error, "cannot store another hub's backup of its private log records");
-                RequestRejection::Failed
-            })
+                return Err(RequestRejection::Failed);
+            }
+            Ok(DeliveryAck::Stored)
         }
         Ok(_) => {
             // Its withdrawal may be in the mirror already.

@@ -50,28 +50,35 @@ struct EnvelopeFetchResponse {
 }
 
 impl EnvelopeFetcher {
+    /// Fetches and ingests the envelopes that `inputs` asks for, until the node stops. With `has_inbox`, it also
+    /// retries those that wait in the inbox.
     pub(super) async fn run(
         sync: Arc<Replicator>,
         mut inputs: mpsc::Receiver<Vec<QueueInput>>,
         status: watch::Sender<ReplicationStatus>,
         has_inbox: bool,
     ) {
-        let (answers, mut fetched) = mpsc::channel(ANSWERS_WAITING_MAX);
+        let (answers, mut responses) = mpsc::channel(ANSWERS_WAITING_MAX);
         let queue = EnvelopeQueue::default();
-        let mut this = Self { sync, queue, answers, status, has_inbox, more_in_inbox: true, ticks: 0, opening: None };
+        let mut fetcher =
+            Self { sync, queue, answers, status, has_inbox, more_in_inbox: true, ticks: 0, opening: None };
+
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             tokio::select! {
-                Some(next) = inputs.recv() => this.apply(next),
-                Some(answer) = fetched.recv() => block_in_place(|| this.answered(answer)),
-                _ = tick.tick(), if has_inbox => block_in_place(|| this.tick()),
+                Some(next) = inputs.recv() => fetcher.apply(next),
+                Some(response) = responses.recv() => block_in_place(|| fetcher.answered(response)),
+                _ = tick.tick(), if has_inbox => block_in_place(|| fetcher.tick()),
             }
+
             // Batch the inputs that arrived meanwhile into the next requests.
             for _ in 0..inputs.len() {
-                this.apply(inputs.try_recv().unwrap_or_default());
+                fetcher.apply(inputs.try_recv().unwrap_or_default());
             }
-            this.request();
+            fetcher.request();
+
             // Lets a stopping node cancel the task, and the requests start.
             tokio::task::yield_now().await;
         }
@@ -97,11 +104,16 @@ impl EnvelopeFetcher {
     }
 
     fn answered(&mut self, EnvelopeFetchResponse { request, bodies }: EnvelopeFetchResponse) {
-        let given = request.envelopes.iter().zip(bodies);
-        let given = given.filter_map(|(envelope, body)| Some((envelope.leaf, body?))).collect();
-        if let Err(error) = self.deal_with(given) {
+        let mut fetched = Vec::new();
+        for (envelope, body) in request.envelopes.iter().zip(bodies) {
+            if let Some(body) = body {
+                fetched.push((envelope.leaf, body));
+            }
+        }
+        if let Err(error) = self.deal_with(fetched) {
             tracing::error!(%error, "envelopes cannot be stored");
         }
+
         // Whatever happened, the peer has room for another request now.
         self.queue.apply(QueueInput::Answered(request));
         if self.has_inbox && self.more_in_inbox && self.queue.len() < REFILL_BELOW {
@@ -109,16 +121,21 @@ impl EnvelopeFetcher {
         }
     }
 
-    fn deal_with(&mut self, given: Vec<(LeafPosition, SpooledBytes)>) -> Result<(), StoreError> {
+    /// Ingests fetched envelope bodies, and takes those that match their headers out of the download queue.
+    fn deal_with(&mut self, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Result<(), StoreError> {
         let sync = self.sync.clone();
-        let leaves: Vec<LeafPosition> = given.iter().map(|(leaf, _)| *leaf).collect();
-        let of_logs = leaves.chunk_by(|a, b| a.log == b.log).filter_map(|of_log| Some((of_log.first()?.log, of_log)));
-        let entries = of_logs.flat_map(|(log, of_log)| {
-            let indexes: Vec<LeafIndex> = of_log.iter().map(|leaf| leaf.index).collect();
-            ingest::entries(&sync.ingest, &log, &indexes)
-        });
-        let mut batch = Vec::with_capacity(given.len());
-        for (entry, (LeafPosition { log, index }, body)) in entries.zip(given) {
+        let leaves: Vec<LeafPosition> = fetched.iter().map(|(leaf, _)| *leaf).collect();
+
+        // Each body is judged by the header in the mirrored log. Read those entries one log at a time.
+        let mut entries = Vec::with_capacity(leaves.len());
+        for same_log in leaves.chunk_by(|leaf, next| leaf.log == next.log) {
+            let Some(first) = same_log.first() else { continue };
+            let indexes: Vec<LeafIndex> = same_log.iter().map(|leaf| leaf.index).collect();
+            entries.extend(ingest::entries(&sync.ingest, &first.log, &indexes));
+        }
+
+        let mut batch = Vec::with_capacity(fetched.len());
+        for (entry, (LeafPosition { log, index }, body)) in entries.into_iter().zip(fetched) {
             let Some(entry) = entry else { continue };
             let wire = entry.header.as_deref().unwrap_or_default();
             if let Ok(header) = EnvelopeHeader::from_wire(wire, &sync.log.consortium, &log) {
@@ -127,14 +144,20 @@ impl EnvelopeFetcher {
                 batch.push(ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Fetched });
             }
         }
-        let refused = take(&sync.ingest, batch, !self.has_inbox)?;
+
+        let is_urgent = !self.has_inbox;
+        let refused = take(&sync.ingest, batch, is_urgent)?;
         if !refused.is_empty() {
             let count = refused.len() as u64;
             self.status.send_modify(|status| *status.refused.entry("envelope".into()).or_default() += count);
         }
+
         // An envelope that did not match stays queued for another peer.
-        let stored = leaves.into_iter().filter(|leaf| !refused.contains(leaf));
-        stored.for_each(|leaf| self.queue.apply(QueueInput::Stored(leaf)));
+        for leaf in leaves {
+            if !refused.contains(&leaf) {
+                self.queue.apply(QueueInput::Stored(leaf));
+            }
+        }
         Ok(())
     }
 
@@ -167,6 +190,7 @@ impl EnvelopeFetcher {
         let last = self.opening.as_ref().map(|(log, _)| *log);
         let turn = |received: &ReceivedEnvelope| (Some(received.log) <= last, received.log);
         let Some(received) = large.into_iter().min_by_key(turn) else { return };
+
         let sync = self.sync.clone();
         let ReceivedEnvelope { log, index, .. } = received;
         let open = move || {
@@ -201,14 +225,17 @@ pub(super) fn take(
 ) -> Result<BTreeSet<LeafPosition>, StoreError> {
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
+    let results = parallel::with_urgency(is_urgent, || ingest::take_all(ingest, batch))?;
+
     let mut refused = BTreeSet::new();
-    let taken = parallel::with_urgency(is_urgent, || ingest::take_all(ingest, batch))?;
-    for (leaf, disposition) in leaves.into_iter().zip(taken) {
+    for (leaf, result) in leaves.into_iter().zip(results) {
         let LeafPosition { log, index } = leaf;
-        match disposition {
+        match result {
             Ok(disposition) => tracing::debug!(%log, %index, ?disposition, "processed an envelope"),
             Err(error) => {
                 tracing::warn!(%log, %index, %error, "cannot process an envelope");
+
+                // Only wrong bytes are worth asking another peer for. The inbox retries other temporary failures.
                 if matches!(error, ReceiveError::Body) {
                     refused.insert(leaf);
                 }
@@ -252,6 +279,7 @@ async fn fetch(sync: &Replicator, request: &EnvelopeRequest) -> Result<Vec<Optio
     {
         return Ok(vec![Some(fetch_large(sync, request.peer, large.digest, large.bytes).await?)]);
     }
+
     let range =
         |envelope: &WantedEnvelope| EnvelopeRange { header: envelope.digest, offset: 0, length: envelope.bytes };
     let answers = sync.network.fetch_envelopes(request.peer, request.envelopes.iter().map(range).collect()).await?;

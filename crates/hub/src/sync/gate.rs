@@ -91,15 +91,15 @@ fn resume_after_other_node(sync: &Replicator) {
 /// Asks every peer at once, then tells the writer that the round is complete, unless more peers connected meanwhile.
 async fn ask_all(sync: &Arc<Replicator>) {
     let connected = || -> BTreeSet<HubId> { full_peers(sync).into_iter().map(|peer| peer.hub).collect() };
-    let asked = connected();
+    let queried = connected();
     let mut questions = JoinSet::new();
-    for hub in asked.iter().copied() {
+    for hub in queried.iter().copied() {
         let sync = sync.clone();
         questions.spawn_boxed(async move { ask_briefly(&sync, hub).await });
     }
     questions.join_all().await;
     tokio::time::sleep(GATHERING).await;
-    if connected().is_subset(&asked) {
+    if connected().is_subset(&queried) {
         cresset_tasks::block_in_place(|| sync.log.writer.peers_asked());
     }
 }
@@ -152,12 +152,12 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
 
 /// Compares a peer's tree head with the local log. Only signed leaves can be contradicted, since later ones were never released.
 fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
-    let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
+    let peer_head = Head { size: head.checkpoint.size, root: head.checkpoint.root };
     let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
     let tree = sync.store.logs.tree(&sync.log.id)?;
-    let comparable = told.size < signed && told.size <= tree.size();
-    let agrees = !comparable || tree.frontier_at(told.size)?.root() == told.root;
-    Ok(if agrees { PeerHeadReport::Head(told) } else { PeerHeadReport::Contradicts(told) })
+    let comparable = peer_head.size < signed && peer_head.size <= tree.size();
+    let agrees = !comparable || tree.frontier_at(peer_head.size)?.root() == peer_head.root;
+    Ok(if agrees { PeerHeadReport::Head(peer_head) } else { PeerHeadReport::Contradicts(peer_head) })
 }
 
 fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
@@ -170,11 +170,11 @@ fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
 /// Whether a tree head extends the log under keys that this hub has replaced, which means that they were stolen.
 fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
     let directory = sync.membership.snapshot().directory.clone();
-    let signed = sync.store.logs.head(&sync.log.id).ok().flatten();
-    signed.zip(directory.log(&sync.log.id)).is_some_and(|(signed, known)| {
-        head.checkpoint.size > signed.head.size
-            && !LogKeyPeriod::may_extend(known.key_periods(), signed.timestamp, head.timestamp)
-    })
+    let Ok(Some(signed)) = sync.store.logs.head(&sync.log.id) else { return false };
+    let Some(own_log) = directory.log(&sync.log.id) else { return false };
+
+    head.checkpoint.size > signed.head.size
+        && !LogKeyPeriod::may_extend(own_log.key_periods(), signed.timestamp, head.timestamp)
 }
 
 fn full_peers(sync: &Replicator) -> Vec<Peer> {

@@ -27,8 +27,8 @@ pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead
     Ok(news)
 }
 
-pub(super) fn answer(sync: &Replicator, asked: &HeadRangeDigest) -> Result<HeadsComparison, StoreError> {
-    Ok(HeadsComparison::answer(&sync.store.logs.heads()?, asked))
+pub(super) fn answer(sync: &Replicator, request: &HeadRangeDigest) -> Result<HeadsComparison, StoreError> {
+    Ok(HeadsComparison::answer(&sync.store.logs.heads()?, request))
 }
 
 /// The requested signed checkpoints that this hub has.
@@ -49,10 +49,12 @@ pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head
 }
 
 /// A leaf's inclusion path, if this hub has exactly the requested tree. Frozen logs are served too, so that forks can be proven.
-pub(super) fn path(sync: &Replicator, asked: &PathRequest) -> Option<LeafPath> {
-    let tree = sync.store.logs.tree(&asked.log).ok()?;
-    let same = root_of(&tree, asked.size).ok()? == asked.root;
-    same.then(|| LeafPath::of(&tree, asked.index, asked.size).ok())?
+pub(super) fn path(sync: &Replicator, request: &PathRequest) -> Option<LeafPath> {
+    let tree = sync.store.logs.tree(&request.log).ok()?;
+    if root_of(&tree, request.size).ok()? != request.root {
+        return None;
+    }
+    LeafPath::of(&tree, request.index, request.size).ok()
 }
 
 #[derive(Debug, Error)]

@@ -63,18 +63,21 @@ impl LoggedHeads {
         if !continues {
             *self = Self::default();
         }
+
         let at = self.by.size().0;
         let entries = sync.store.logs.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         for entry in &entries {
             self.by.append(entry.leaf.hash());
-            let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
-            let share = opening.and_then(|opening| PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share).ok());
-            if let Some(PublicShare::Heads(share)) = share {
-                share.heads.into_iter().for_each(|head| {
+            if entry.leaf.kind == LeafKind::Heads
+                && let Some(opening) = &entry.opening
+                && let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share)
+            {
+                for head in share.heads {
                     self.table.advance(head);
-                });
+                }
             }
         }
+
         Ok(!entries.is_empty() && self.by.size() < size)
     }
 }
@@ -85,36 +88,48 @@ impl HeartbeatWriter {
         Self { sync, named: Mutex::default() }
     }
 
-    /// Runs until the node stops.
+    /// Writes the periodic leaves as they become due, until the node stops. `noteworthy` signals that another hub's
+    /// log has new content to witness.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
         let last_slot = self.sync.store.cursors.number(LAST_SLOT).ok().flatten().map(UnixSeconds);
         let mut heartbeat = Heartbeat::resume(None, last_slot);
         let mut overdue = VecDeque::new();
-        let mut beat = None;
+        let mut next_write = None;
         let mut tick = tokio::time::interval(TICK);
+
         loop {
             tokio::select! {
-                Some(()) = noteworthy.recv() => heartbeat.noteworthy_change(self.sync.log.now()),
-                _ = tick.tick() => {
-                    // During the start-up check, due leaves wait here and not in the writer's queue.
-                    for due in heartbeat.tick(self.sync.log.now()) {
-                        if !overdue.contains(&due) {
-                            overdue.push_back(due);
-                        }
-                    }
-                    overdue.truncate(OVERDUE_MAX);
-                    let is_leaving = self.sync.log.leaving.is_ordered();
-                    if overdue.is_empty() || is_leaving || !self.sync.log.writer.status().gate_open {
-                        continue;
-                    }
-                    if Instant::now() >= *beat.get_or_insert_with(|| Instant::now() + random_fraction_of(SPREAD)) {
-                        beat = None;
-                        // An idle second node writes only heartbeat leaves, so check for it here.
-                        gate::ask_next(&self.sync).await;
-                        self.write_overdue(&mut overdue).await;
-                    }
+                Some(()) = noteworthy.recv() => {
+                    heartbeat.noteworthy_change(self.sync.log.now());
+                    continue;
+                }
+                _ = tick.tick() => {}
+            }
+
+            // During the start-up check, due leaves wait here and not in the writer's queue.
+            for due in heartbeat.tick(self.sync.log.now()) {
+                if !overdue.contains(&due) {
+                    overdue.push_back(due);
                 }
             }
+            overdue.truncate(OVERDUE_MAX);
+
+            let is_leaving = self.sync.log.leaving.is_ordered();
+            if overdue.is_empty() || is_leaving || !self.sync.log.writer.status().gate_open {
+                continue;
+            }
+
+            // A random delay keeps two nodes with the same keys from signing before either can learn of the other.
+            let now = Instant::now();
+            let write_at = *next_write.get_or_insert_with(|| Instant::now() + random_fraction_of(SPREAD));
+            if now < write_at {
+                continue;
+            }
+            next_write = None;
+
+            // An idle second node writes only heartbeat leaves, so check for it here.
+            gate::ask_next(&self.sync).await;
+            self.write_overdue(&mut overdue).await;
         }
     }
 
@@ -139,22 +154,16 @@ impl HeartbeatWriter {
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
         }
+
         let snapshot = self.sync.membership.snapshot();
-        let mut named = self.named.lock();
-        if named.read_page(&self.sync)? {
+        let mut logged = self.named.lock();
+        if logged.read_page(&self.sync)? {
             return Ok(true);
         }
+
         // Work on a copy: the cached table must reflect only HEADS leaves that are already in the log.
-        let mut table = named.table.clone();
-        let mut heads = Vec::new();
-        for record in self.sync.store.logs.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
-            let size = self.sync.store.logs.log_size(&record.id)?;
-            let head = self.sync.store.logs.head(&record.id)?.filter(|head| head.head.size == size);
-            // Stop witnessing a log once it has forked.
-            let head = head.filter(|_| matches!(self.sync.store.logs.frozen_at(&record.id), Ok(None)));
-            heads.extend(head.map(|head| LogHead { log: record.id, size: head.head.size, root: head.head.root }));
-        }
-        let moved = table.name_moved(heads, HEADS_PER_LEAF_MAX);
+        let mut table = logged.table.clone();
+        let moved = table.name_moved(self.collect_mirrored_heads()?, HEADS_PER_LEAF_MAX);
         let share = PublicShare::Heads(HeadsShare {
             kind: KindTag,
             suite: Suite::Hybrid2026,
@@ -162,12 +171,30 @@ impl HeartbeatWriter {
             roster_version: snapshot.roster.version(),
             roster_digest: snapshot.roster.digest(),
         });
+
         let leaf = self.sync.log.maker(false).public(&share, table.root())?;
         match self.append(leaf) {
             // The leaf is still queued, and a second one would add nothing.
             Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
-            done => done.map(|_| false),
+            Err(error) => Err(error),
+            Ok(_) => Ok(false),
         }
+    }
+
+    /// The heads of the other logs whose mirrors end at a signed checkpoint.
+    fn collect_mirrored_heads(&self) -> Result<Vec<LogHead>, StoreError> {
+        let logs = &self.sync.store.logs;
+        let mut heads = Vec::new();
+        for record in logs.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
+            let size = logs.log_size(&record.id)?;
+            let Some(stored) = logs.head(&record.id)? else { continue };
+
+            // Stop witnessing a log once it has forked.
+            if stored.head.size == size && matches!(logs.frozen_at(&record.id), Ok(None)) {
+                heads.push(LogHead { log: record.id, size, root: stored.head.root });
+            }
+        }
+        Ok(heads)
     }
 
     /// Writes the time-slot leaf, with this hub's statements about others' leaves, padding, and the commitment opening backup. If
@@ -177,32 +204,39 @@ impl HeartbeatWriter {
         Ok(())
     }
 
-    /// Writes one leaf of a slot, and returns whether another one has to follow.
+    /// Logs this hub's queued receipts in one leaf of the time slot that begins at `start`. Returns whether another
+    /// leaf has to follow.
     fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
         let queued = fitting(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
         let numbers = queued.iter().map(|(number, _)| *number).collect();
+
         // A full slot takes megabytes in each of its forms, so each form is consumed by the next.
         let statements =
             queued.into_iter().filter_map(|(_, bytes)| codec::decode(&bytes, SHARE_BYTES_MAX).ok()).collect();
+
         // The auditor gets all of the time slot's receipts. Other hubs get only those about their objects, with inclusion proofs.
         let audit = SlotAudit { seed: Blinding::new(random_bytes()?), statements };
         let audit_bytes = audit.to_bytes();
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
         let record = record(codec::encode(&share), audit_bytes)?;
 
+        // The leaf also carries a backup of this log's private records to the hubs that keep it.
         let backing_up = self.sync.log.state.backing_up.lock();
         let covered = opening_backup::backed_up(&self.sync.log)?;
         let backup = opening_backup::next(&self.sync.log, &record)?;
         let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
-        let answer = self.append(NewLeaf { statements: numbers, ..leaf })?;
+        let response = self.append(NewLeaf { statements: numbers, ..leaf })?;
         opening_backup::done(&self.sync.log, &backup)?;
         drop(backing_up);
 
-        if let AppendResponse::Signed { first, .. } = answer
+        // What earlier backups cover need not stay in the local journal.
+        if let AppendResponse::Signed { first, .. } = response
             && let Err(error) = opening_journal::prune(&self.sync.log, covered, first)
         {
             tracing::warn!(%error, "backed-up openings stay in the journal until the next time slot");
         }
+
+        // The slot is complete once the backup has caught up.
         if !backup.more {
             self.sync.store.cursors.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
         }

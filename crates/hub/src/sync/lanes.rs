@@ -59,30 +59,42 @@ impl FetchLanes {
         if commit.entries.iter().any(|entry| entry.leaf().flags.urgent) {
             sync.log.urgency.note();
         }
+
         let mut inline = Vec::new();
         let mut urgent = Vec::new();
         let mut bulk = Vec::new();
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
-            let Some(header) = entry.header().filter(|header| may_fetch(&sync.log, header.terms().relay)) else {
+            let Some(header) = entry.header() else { continue };
+            if !may_fetch(&sync.log, header.terms().relay) {
                 continue;
-            };
-            let found = commit.inline.binary_search_by_key(&index, |envelope| envelope.index).ok();
-            if let Some(envelope) = found.and_then(|at| commit.inline.get(at)) {
-                let leaf = *entry.leaf();
-                let header = header.clone();
-                let body = envelope.bytes.clone().into();
-                inline.push(ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Inline });
-            } else if let Some(wanted) = ingest::wanted(&sync.ingest, LeafPosition { log, index }, header) {
-                match route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
-                    FetchRoute::Urgent => urgent.push(wanted),
-                    FetchRoute::Bulk => bulk.push(wanted),
-                    FetchRoute::Both => {
-                        urgent.push(wanted.clone());
-                        bulk.push(wanted);
-                    }
+            }
+
+            // An envelope that came with the announcement needs no request.
+            if let Ok(position) = commit.inline.binary_search_by_key(&index, |envelope| envelope.index)
+                && let Some(envelope) = commit.inline.get(position)
+            {
+                inline.push(ReceivedEnvelope {
+                    log,
+                    index,
+                    leaf: *entry.leaf(),
+                    header: header.clone(),
+                    body: envelope.bytes.clone().into(),
+                    arrival: ArrivalRoute::Inline,
+                });
+                continue;
+            }
+
+            let Some(request) = ingest::wanted(&sync.ingest, LeafPosition { log, index }, header) else { continue };
+            match route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
+                FetchRoute::Urgent => urgent.push(request),
+                FetchRoute::Bulk => bulk.push(request),
+                FetchRoute::Both => {
+                    urgent.push(request.clone());
+                    bulk.push(request);
                 }
             }
         }
+
         if !inline.is_empty()
             && let Err(error) = cresset_tasks::block_in_place(|| envelopes::take(&sync.ingest, inline, true))
         {

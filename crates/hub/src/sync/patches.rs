@@ -75,13 +75,19 @@ pub(crate) async fn run(sync: Arc<Replicator>) {
         Arc::new(PatchExpander { sync: sync.clone(), turn: Mutex::new(()), downloads: Semaphore::new(DOWNLOADS_MAX) });
     let mut workers = BTreeMap::<LogId, Arc<Notify>>::new();
     let mut tasks = JoinSet::<()>::new();
+
     // If a task panics, the supervisor starts all of them again.
     while tasks.try_join_next().is_none() {
         let _ = tokio::time::timeout(TICK, sync.ingest.patch_arrived.notified()).await;
-        let logs = block_in_place(|| WaitingPatch::logs(&sync.store));
-        for log in
-            logs.inspect_err(|error| tracing::error!(%error, "cannot read the waiting patches")).unwrap_or_default()
-        {
+        let logs = match block_in_place(|| WaitingPatch::logs(&sync.store)) {
+            Ok(logs) => logs,
+            Err(error) => {
+                tracing::error!(%error, "cannot read the waiting patches");
+                continue;
+            }
+        };
+
+        for log in logs {
             let wake = workers.entry(log).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
                 tasks.spawn_boxed(expander.clone().work(log, wake.clone()));
@@ -105,64 +111,85 @@ impl PatchExpander {
     /// Tries the patches that are due, in leaf order, so that one whole view completes the chain after it.
     async fn pass(&self, log: &LogId) -> Result<(), StoreError> {
         let sync = &*self.sync;
+
+        // The objects that got a new version in this pass, and those of them whose whole view was fetched.
         let mut advanced = BTreeSet::new();
         let mut fetched = BTreeSet::new();
-        let mut next = 0;
+        let mut next_index = 0;
+
         loop {
-            let page = block_in_place(|| WaitingPatch::of_log(&sync.store, log, next, PATCHES_PER_READ))?;
+            let page = block_in_place(|| WaitingPatch::of_log(&sync.store, log, next_index, PATCHES_PER_READ))?;
             let Some(last) = page.last() else { return Ok(()) };
-            next = last.object.index.0 + 1;
+            next_index = last.object.index.0 + 1;
             let newest: BTreeMap<_, _> = page.iter().map(|patch| (patch.object.uuid, patch.object.index)).collect();
+
             for waiting in page {
+                // A patch is tried early if its base may just have been stored.
                 let is_due = waiting.failure.as_ref().is_none_or(|failure| failure.next_try <= sync.log.now());
                 if !is_due && !advanced.contains(&waiting.object.uuid) {
                     continue;
                 }
+
                 // If one whole view has not completed the chain, this hub refuses or redacts each version, and needs only the
                 // newest. An origin needs all of its own, to be able to withdraw them.
                 let is_dispensable = fetched.contains(&waiting.object.uuid)
                     && newest.get(&waiting.object.uuid) != Some(&waiting.object.index)
                     && !owns(&sync.log, sync.me, log);
+
                 match self.attempt(&waiting, is_dispensable).await {
                     Ok(has_fetched) => {
-                        fetched.extend(has_fetched.then_some(waiting.object.uuid));
+                        if has_fetched {
+                            fetched.insert(waiting.object.uuid);
+                        }
                         advanced.insert(waiting.object.uuid);
+
                         let index = waiting.object.index.0;
                         block_in_place(|| rebuild_queue::push(&sync.log, log, index..index + 1))?;
                         block_in_place(|| waiting.remove(&sync.store))?;
                     }
                     Err(error) => block_in_place(|| record_failure(sync, waiting, &error))?,
                 }
+
                 // Lets a stopping node cancel the task.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Returns whether the whole view had to be fetched. A dispensable patch is dropped instead.
+    /// Turns a patch into its whole view and admits that. Returns whether the view had to be fetched. A dispensable
+    /// patch is dropped instead of fetched.
     async fn attempt(&self, waiting: &WaitingPatch, is_dispensable: bool) -> Result<bool, AttemptError> {
         let sync = &*self.sync;
         let ObjectRef { log, index, .. } = waiting.object;
+
+        // First try the stored base version. The lock bounds memory, and is not held during a download.
         let turn = self.turn.lock().await;
         let Some(opened) = block_in_place(|| open(sync, waiting.object))? else { return Ok(false) };
         if let Some(whole) = block_in_place(|| opened.expand(&sync.ingest))? {
-            return block_in_place(|| admit(sync, opened, whole)).map(|()| false);
+            block_in_place(|| admit(sync, opened, whole))?;
+            return Ok(false);
         }
         drop(turn);
+
         if is_dispensable {
             block_in_place(|| sync.store.queues.remove_inbox(&log, index))?;
             return Ok(false);
         }
+
+        // The base may still be on its way.
         if waited(waiting, sync.log.now()) < BASE_WAIT_S
             && block_in_place(|| sync.store.queues.inbox_entry(&log, opened.patch.base.index))?.is_some()
         {
             return Err(AttemptError::BasePending);
         }
+
         let _download = self.downloads.try_acquire().map_err(|_| AttemptError::Queued)?;
         let request = ViewRequest { log, index, target: opened.patch.target };
         let whole = fetch(sync, &request).await?;
+
         let _turn = self.turn.lock().await;
-        block_in_place(|| admit(sync, opened, whole)).map(|()| true)
+        block_in_place(|| admit(sync, opened, whole))?;
+        Ok(true)
     }
 }
 
@@ -181,16 +208,13 @@ fn admit(sync: &Replicator, opened: OpenedPatch, whole: Zeroizing<Vec<u8>>) -> R
 
 /// Asks the origin. A restored origin asks every hub, because it may have lost the record of the recipients.
 async fn fetch(sync: &Replicator, request: &ViewRequest) -> Result<Zeroizing<Vec<u8>>, AttemptError> {
-    let origin = sync
-        .membership
-        .snapshot()
-        .roster
-        .hub_by_log(&request.log)
-        .filter(|hub| hub.status.in_standing())
-        .map(|hub| hub.id);
-    let origin = origin.ok_or(AttemptError::Refused)?;
+    let origin = match sync.membership.snapshot().roster.hub_by_log(&request.log) {
+        Some(hub) if hub.status.in_standing() => hub.id,
+        _ => return Err(AttemptError::Refused),
+    };
     let mut peers = sync.network.peers();
     peers.retain(|peer| !peer.limited && (peer.hub == origin || origin == sync.me));
+
     let mut failure = AttemptError::NotConnected;
     for peer in peers {
         failure = match sync.network.fetch_view(peer.hub, request).await {
@@ -207,7 +231,8 @@ fn waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
     waiting.failure.as_ref().map_or(0, |failure| now.0.saturating_sub(failure.since.0))
 }
 
-/// Hides the earlier version if that is due, and schedules the next attempt or gives up.
+/// Handles a failed attempt to expand a patch: hides the object's earlier version if that is due, and schedules the
+/// next attempt or gives up.
 fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptError) -> Result<(), StoreError> {
     let ObjectRef { uuid, version, log, index } = waiting.object;
     let now = sync.log.now();
@@ -215,25 +240,37 @@ fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptE
     let is_overdue = waited >= GRACE_S;
     let is_expired = waiting.marking.destroy_by.is_some_and(|time| time <= now);
     let is_refused = matches!(error, AttemptError::Refused);
+
     let origin: Option<HubId> = sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
     let _intake = sync.ingest.intake.lock();
     // A hub that merely claims another hub's UUID must not hide that object.
     let served = sync.store.catalog.current(&uuid)?.live().filter(|record| Some(record.origin) == origin);
-    if let Some(earlier) = served.as_ref().filter(|record| record.origin != sync.me && record.object.version < version)
+
+    // The earlier version is served for a grace period, unless the new marking is stricter or has expired.
+    if let Some(earlier) = &served
+        && earlier.origin != sync.me
+        && earlier.object.version < version
     {
-        let is_stricter = !minicbor::decode::<Marking>(&earlier.marking)
-            .is_ok_and(|before| before.at_least_as_strict_as(&waiting.marking));
+        let is_stricter = match minicbor::decode::<Marking>(&earlier.marking) {
+            Ok(earlier_marking) => !earlier_marking.at_least_as_strict_as(&waiting.marking),
+            Err(_) => true,
+        };
         if is_stricter || is_overdue || is_expired {
             tracing::warn!(object = uuid.hyphenated(), %error, "an object is not served until its newer version can be read");
             sync.withdrawals.hide_predecessors(&waiting.object, &waiting.marking)?;
         }
     }
+
     let is_superseded = served.is_some_and(|record| (record.object.version, record.object.index) > (version, index));
-    if is_expired || (is_superseded && (is_refused || is_overdue)) || (is_refused && waited >= REFUSED_S_MAX) {
+    let is_obsolete = is_superseded && (is_refused || is_overdue);
+    let is_refused_for_good = is_refused && waited >= REFUSED_S_MAX;
+    if is_expired || is_obsolete || is_refused_for_good {
         tracing::info!(object = uuid.hyphenated(), %log, %index, %error, "giving up on a patch");
         sync.store.queues.remove_inbox(&log, index)?;
         return waiting.remove(&sync.store);
     }
+
+    // The pause grows with the time waited, but stays short after an attempt that cost almost nothing.
     let pause_max = match error {
         AttemptError::BasePending
         | AttemptError::NotConnected

@@ -8,6 +8,7 @@ use cresset_crypto::Verifier;
 use cresset_network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{CheckedEntry, Entry};
+use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::manifest::log_id_of;
 use cresset_protocol::log::public::{PublicShare, RosterShare};
@@ -53,7 +54,7 @@ impl ReplicationTask {
         Ok(Self { sync, engine, lanes, arrived, inbox, noteworthy, status })
     }
 
-    /// Runs until the network ends.
+    /// Feeds the sync engine with network events, responses, membership changes and ticks, until the network ends.
     pub async fn run(
         mut self,
         mut events: mpsc::Receiver<NetworkEvent>,
@@ -61,14 +62,19 @@ impl ReplicationTask {
     ) {
         let mut tick = tokio::time::interval(TICK);
         let mut changes = self.sync.membership.changes();
-        let mut couriers = BTreeMap::new();
+        let mut roster_pushes = BTreeMap::new();
+
         loop {
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(event) => self.network(event, &mut couriers).await,
+                    Some(event) => self.network(event, &mut roster_pushes).await,
                     None => return,
                 },
+
+                // The response to a request that the engine has made.
                 Some(input) = self.inbox.recv() => self.step(input).await,
+
+                // The checkpoint of a direct delivery, which may reveal a fork.
                 Some((from, log, note)) = seen_notes.recv() => {
                     self.step(SyncEngineInput::Notes { from, notes: vec![(log, note)] }).await;
                 }
@@ -81,12 +87,15 @@ impl ReplicationTask {
         }
     }
 
-    async fn network(&mut self, event: NetworkEvent, couriers: &mut BTreeMap<HubId, PushTask>) {
+    /// Passes a network event to the sync engine, and keeps one roster push running for each connected peer.
+    async fn network(&mut self, event: NetworkEvent, roster_pushes: &mut BTreeMap<HubId, PushTask>) {
         match event {
             NetworkEvent::PeerUp(peer) => {
                 // The push restarts when a session begins or changes: the hub may have restarted.
-                couriers.insert(peer.hub, PushTask::start(self.sync.clone(), peer.hub));
+                roster_pushes.insert(peer.hub, PushTask::start(self.sync.clone(), peer.hub));
                 tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
+
+                // A limited session serves to exchange membership state, and replicates no logs.
                 if !peer.limited {
                     self.step(SyncEngineInput::PeerUp(peer.hub)).await;
                     self.lanes.peer_changed(QueueInput::PeerUp(peer.hub)).await;
@@ -94,7 +103,7 @@ impl ReplicationTask {
                 }
             }
             NetworkEvent::PeerDown(hub) => {
-                couriers.remove(&hub);
+                roster_pushes.remove(&hub);
                 tracing::info!(%hub, "peer gone");
                 self.step(SyncEngineInput::PeerDown(hub)).await;
                 self.lanes.peer_changed(QueueInput::PeerDown(hub)).await;
@@ -118,70 +127,92 @@ impl ReplicationTask {
         }
     }
 
+    /// Carries out one instruction of the sync engine, which itself neither sends nor stores anything.
     async fn execute(&mut self, output: SyncEngineOutput) {
         match output {
             SyncEngineOutput::Report { id, from, verdict } => {
                 // The network may be stopping; then nobody waits for a verdict.
                 let _ = self.sync.network.report_validation(id, from, verdict).await;
             }
+
+            // Requests run in their own tasks, and their responses come back as inputs of the engine.
             SyncEngineOutput::AskHeads(hub) => self.ask_heads(hub),
             SyncEngineOutput::AskNotes { peer, wanted } => self.ask_notes(peer, wanted),
             SyncEngineOutput::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
-            SyncEngineOutput::Commit(commit) => {
-                match cresset_tasks::block_in_place(|| self.commit(&commit)) {
-                    Ok(()) => self.lanes.committed(&commit).await,
-                    // These errors must not restart the engine for every further leaf of that log.
-                    Err(error @ (StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed)) => {
-                        tracing::error!(log = %commit.log, %error, "a log is permanently invalid; no more of its leaves are accepted");
-                        self.engine.refuse(&commit.log);
-                    }
-                    Err(error) => {
-                        // Memory is ahead of the disk now: start again from the disk.
-                        tracing::error!(log = %commit.log, %error, "cannot store verified leaves");
-                        self.restart_engine();
-                    }
-                }
+            SyncEngineOutput::AskPath { peer, log, index, size, root } => {
+                self.ask_path(peer, PathRequest { log, index, size, root });
             }
+
+            SyncEngineOutput::Commit(commit) => match cresset_tasks::block_in_place(|| self.commit(&commit)) {
+                Ok(()) => self.lanes.committed(&commit).await,
+                Err(error) => self.handle_commit_failure(&commit.log, &error),
+            },
+
+            // A peer's view of this hub's log can reveal a restored disk or a second node.
             SyncEngineOutput::OwnHead { from, log, head } => {
                 if log == self.sync.log.id {
                     cresset_tasks::block_in_place(|| gate::report_head(&self.sync, from, &head));
                 }
             }
+
             SyncEngineOutput::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
-            SyncEngineOutput::AskPath { peer, log, index, size, root } => {
-                self.ask_path(peer, PathRequest { log, index, size, root });
-            }
-            SyncEngineOutput::Convicted { at, evidence } => {
-                self.count("forked-log".into());
-                let record = || {
-                    // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
-                    let _intake = self.sync.ingest.intake.lock();
-                    evidence::record(&self.sync.log, at, &evidence)
-                };
-                if let Err(error) = cresset_tasks::block_in_place(record) {
-                    tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
-                }
-            }
+            SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
             SyncEngineOutput::Testify(evidence) => {
                 cresset_tasks::block_in_place(|| evidence::testify(&self.sync.log, &evidence))
             }
         }
     }
 
+    fn handle_commit_failure(&mut self, log: &LogId, error: &StoreError) {
+        // These errors must not restart the engine for every further leaf of that log.
+        if matches!(error, StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed) {
+            tracing::error!(%log, %error, "a log is permanently invalid; no more of its leaves are accepted");
+            self.engine.refuse(log);
+            return;
+        }
+
+        // Memory is ahead of the disk now: start again from the disk.
+        tracing::error!(%log, %error, "cannot store verified leaves");
+        self.restart_engine();
+    }
+
+    fn freeze_forked_log(&self, at: TreeSize, evidence: &EvidenceShare) {
+        self.count("forked-log".into());
+
+        let result = cresset_tasks::block_in_place(|| {
+            // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
+            let _intake = self.sync.ingest.intake.lock();
+            evidence::record(&self.sync.log, at, evidence)
+        });
+        if let Err(error) = result {
+            tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
+        }
+    }
+
+    /// Appends verified leaves to this hub's copy of another log, and lists their envelopes in the inbox.
     fn commit(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
         let entries: Vec<Entry> = commit.entries.iter().map(|entry| entry.entry().clone()).collect();
         self.register(commit)?;
-        let complete = commit.frontier.size() == commit.checkpoint.checkpoint.size;
-        let head = if complete { self.sync.stored_head(&commit.log, &commit.checkpoint) } else { None };
-        let awaited = (commit.first.0..).map(LeafIndex).zip(&commit.entries);
-        // A header that this version cannot read goes to the inbox too, which defers it.
-        let awaited = awaited.filter(|(_, entry)| {
-            entry.leaf().flags.header_follows
-                && entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay))
-        });
-        let rows: Vec<LeafIndex> = awaited.map(|(index, _)| index).collect();
-        self.sync.store.logs.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &rows)?;
+
+        // The checkpoint is stored only once the mirror has all the leaves that it covers.
+        let reaches_checkpoint = commit.frontier.size() == commit.checkpoint.checkpoint.size;
+        let head = if reaches_checkpoint { self.sync.stored_head(&commit.log, &commit.checkpoint) } else { None };
+
+        let mut inbox_rows = Vec::new();
+        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
+            if !entry.leaf().flags.header_follows {
+                continue;
+            }
+            // A header that this version cannot read goes to the inbox too, which defers it.
+            if entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay)) {
+                inbox_rows.push(index);
+            }
+        }
+
+        self.sync.store.logs.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &inbox_rows)?;
         self.sync.withdrawals.notice(entries.iter().map(|entry| &entry.leaf));
+
+        // HEADS leaves do not wake the heartbeat, or hubs would answer each other's without end.
         let mut noteworthy = false;
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             noteworthy |= entry.leaf().kind != LeafKind::Heads;
@@ -196,11 +227,13 @@ impl ReplicationTask {
 
     /// Registers another hub's log when its first leaf arrives, which carries the log's manifest.
     fn register(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
-        let directory = self.sync.membership.snapshot().directory.clone();
-        let (0, Some(known), Some(genesis)) = (commit.first.0, directory.log(&commit.log), commit.entries.first())
-        else {
+        if commit.first.0 != 0 {
             return Ok(());
-        };
+        }
+        let directory = self.sync.membership.snapshot().directory.clone();
+        let Some(known) = directory.log(&commit.log) else { return Ok(()) };
+        let Some(genesis) = commit.entries.first() else { return Ok(()) };
+
         match genesis.share() {
             Some(PublicShare::Genesis(share)) if log_id_of(&share.manifest) == commit.log => {
                 self.sync.store.logs.register_log(&commit.log, &known.origin, &share.manifest)
@@ -223,8 +256,10 @@ impl ReplicationTask {
             }
             _ => return Ok(()),
         };
+
         let snapshot = self.sync.membership.snapshot();
         let Some(hub) = snapshot.roster.hub_by_log(log) else { return Ok(()) };
+
         for head in &share.heads {
             let observation = HeadObservation {
                 head: Head { size: head.size, root: head.root },
@@ -232,6 +267,7 @@ impl ReplicationTask {
                 confirmed_by: Some(index.0),
             };
             match self.sync.store.logs.put_observation(&hub.id, &head.log, &observation) {
+                // The hub may witness a log that is not mirrored here yet.
                 Ok(()) | Err(StoreError::UnknownLog { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -293,6 +329,7 @@ impl ReplicationTask {
                 Ok(())
             }
             .await;
+
             if let Err(error) = fetched {
                 tracing::debug!(%hub, %log, %error, "a fetch of entries ended early");
             }
@@ -313,20 +350,19 @@ impl ReplicationTask {
     }
 
     fn restart_engine(&mut self) {
-        match stored_engine(&self.sync) {
-            Ok(engine) => {
-                self.engine = engine;
-                for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
-                    for output in
-                        self.engine.step(self.sync.log.now(), SyncEngineInput::PeerUp(peer.hub), &*self.sync.store.logs)
-                    {
-                        if let SyncEngineOutput::AskHeads(hub) = output {
-                            self.ask_heads(hub);
-                        }
-                    }
+        self.engine = match stored_engine(&self.sync) {
+            Ok(engine) => engine,
+            Err(error) => return tracing::error!(%error, "replication cannot resume from the store"),
+        };
+
+        // The new engine knows no peers.
+        for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
+            let input = SyncEngineInput::PeerUp(peer.hub);
+            for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store.logs) {
+                if let SyncEngineOutput::AskHeads(hub) = output {
+                    self.ask_heads(hub);
                 }
             }
-            Err(error) => tracing::error!(%error, "replication cannot resume from the store"),
         }
     }
 }

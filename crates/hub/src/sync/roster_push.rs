@@ -45,25 +45,32 @@ struct RosterPusher {
 }
 
 impl RosterPusher {
+    /// Synchronises the membership state with the peer after each change, and periodically.
     async fn run(mut self) {
         let mut changes = self.sync.membership.changes();
         let mut retry = RETRY_MIN;
+
         loop {
             changes.mark_unchanged();
-            let next = retry.saturating_mul(2).min(REPEAT_PERIOD);
             let version = self.sync.membership.snapshot().roster.version();
-            let (pause, next) = match self.tell().await {
+
+            // Back off for as long as the two hubs differ.
+            let mut pause = retry;
+            retry = retry.saturating_mul(2).min(REPEAT_PERIOD);
+            match self.tell().await {
                 Ok(true) => {
                     self.sync.membership.note_agreement(self.hub, version);
-                    (REPEAT_PERIOD, RETRY_MIN)
+                    pause = REPEAT_PERIOD;
+                    retry = RETRY_MIN;
                 }
-                Ok(false) => (retry, next),
+                Ok(false) => {}
                 Err(error) => {
                     tracing::debug!(hub = %self.hub, %error, "cannot push membership state to a peer; retrying");
-                    (retry.min(RETRY_MAX), next)
+                    // A suspension must reach the peer within seconds once it answers again.
+                    pause = pause.min(RETRY_MAX);
                 }
-            };
-            retry = next;
+            }
+
             tokio::select! {
                 changed = changes.changed() => match changed {
                     Ok(()) => retry = RETRY_MIN,
@@ -76,28 +83,34 @@ impl RosterPusher {
 
     /// Exchanges what either side lacks, and returns whether both now have the same state.
     async fn tell(&mut self) -> Result<bool, RequestError> {
-        let ours = self.sync.membership.standing();
+        let own_state = self.sync.membership.standing();
         let snapshot = self.sync.membership.snapshot();
-        self.told.retain(|one| snapshot.suspensions.contains(one));
-        let new: Vec<_> = snapshot.suspensions.iter().filter(|one| !self.told.contains(one)).cloned().collect();
+
+        self.told.retain(|suspension| snapshot.suspensions.contains(suspension));
+        let unsent: Vec<_> =
+            snapshot.suspensions.iter().filter(|suspension| !self.told.contains(suspension)).cloned().collect();
+
         // Sync the roster first, since a suspension refers to the version that lists its signer. Skip this if the rosters are known
         // to match and there are new suspensions.
-        if new.is_empty() || self.roster != Some(ours.digest) {
-            let theirs = self.push(Vec::new()).await?;
-            if theirs == ours {
+        if unsent.is_empty() || self.roster != Some(own_state.digest) {
+            // An empty push only asks for the peer's state.
+            let peer_state = self.push(Vec::new()).await?;
+            if peer_state == own_state {
                 self.told.clone_from(&snapshot.suspensions);
                 return Ok(true);
             }
-            if theirs.digest != ours.digest || new.is_empty() {
-                self.exchange_rosters(theirs.version).await?;
+            if peer_state.digest != own_state.digest || unsent.is_empty() {
+                self.exchange_rosters(peer_state.version).await?;
             }
         }
-        let mut theirs = None;
-        for some in new.chunks(SUSPENSIONS_PER_MESSAGE_MAX) {
-            theirs = Some(self.push(some.to_vec()).await?);
-            self.told.extend_from_slice(some);
+
+        // The peer answers each push with its new state.
+        let mut peer_state = None;
+        for chunk in unsent.chunks(SUSPENSIONS_PER_MESSAGE_MAX) {
+            peer_state = Some(self.push(chunk.to_vec()).await?);
+            self.told.extend_from_slice(chunk);
         }
-        Ok(theirs == Some(self.sync.membership.standing()))
+        Ok(peer_state == Some(self.sync.membership.standing()))
     }
 
     /// Pushes suspensions; an empty list only asks for the hub's state.
@@ -110,23 +123,26 @@ impl RosterPusher {
 
     /// Exchanges missing rosters, starting at the last version that both should have, so that a conflict there is
     /// found.
-    async fn exchange_rosters(&self, theirs: RosterVersion) -> Result<(), RequestError> {
+    async fn exchange_rosters(&self, peer_version: RosterVersion) -> Result<(), RequestError> {
         let network = &self.sync.network;
         let membership = &self.sync.membership;
-        let ours = membership.snapshot().roster.version();
-        let before = RosterVersion(theirs.min(ours).0.saturating_sub(1));
+        let own_version = membership.snapshot().roster.version();
+        let start_after = RosterVersion(peer_version.min(own_version).0.saturating_sub(1));
+
         // Conflicting rosters are stored above the version in force. A hub that refuses one has accepted those before
         // it.
-        if theirs <= membership.newest_version() {
-            for some in portions(membership.rosters_after(before)) {
-                match network.push_roster(self.hub, some).await {
+        if peer_version <= membership.newest_version() {
+            for message in portions(membership.rosters_after(start_after)) {
+                match network.push_roster(self.hub, message).await {
                     Ok(_) | Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => {}
                     Err(error) => return Err(error),
                 }
             }
         }
-        if theirs >= ours
-            && let RosterResponse::Rosters(rosters) = network.roster(self.hub, RosterRequest::After(before)).await?
+
+        if peer_version >= own_version
+            && let RosterResponse::Rosters(rosters) =
+                network.roster(self.hub, RosterRequest::After(start_after)).await?
             && let Err(error) = cresset_tasks::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
         {
             tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");

@@ -37,43 +37,19 @@ impl StoreServer {
 
 impl Serve for StoreServer {
     fn log(&self, _: &Peer, request: LogRequest) -> LogResponse {
-        let answer = self.sync().and_then(|sync| match request {
-            LogRequest::Heads(asked) => heads::answer(sync, &asked).map(LogResponse::Heads).map_err(refusal),
+        let response = self.sync().and_then(|sync| match request {
+            LogRequest::Heads(query) => heads::answer(sync, &query).map(LogResponse::Heads).map_err(refusal),
             LogRequest::Checkpoint(log) => checkpoint(sync, &log).map(LogResponse::Checkpoint),
-            LogRequest::Path(asked) => {
-                heads::path(sync, &asked).map(LogResponse::Path).ok_or(RequestRejection::NotFound)
+            LogRequest::Path(query) => {
+                heads::path(sync, &query).map(LogResponse::Path).ok_or(RequestRejection::NotFound)
             }
             LogRequest::Notes(wanted) => heads::notes(sync, &wanted).map(LogResponse::Notes).map_err(refusal),
         });
-        answer.unwrap_or_else(LogResponse::Refused)
+        response.unwrap_or_else(LogResponse::Refused)
     }
 
     fn roster(&self, _: &Peer, request: RosterRequest) -> RosterResponse {
-        let answer = self.sync().and_then(|sync| match request {
-            RosterRequest::After(version) => {
-                let first = portions(sync.membership.next_rosters(version)).into_iter().next();
-                Ok(RosterResponse::Rosters(first.unwrap_or_default()))
-            }
-            RosterRequest::Push(rosters) => {
-                sync.membership.accept(&rosters, sync.log.now()).map_err(|error| {
-                    tracing::warn!(%error, "a pushed roster is refused");
-                    RequestRejection::DoesNotVerify
-                })?;
-                Ok(RosterResponse::Standing(sync.membership.standing()))
-            }
-            RosterRequest::Suspensions(none) if none.is_empty() => {
-                Ok(RosterResponse::Standing(sync.membership.standing()))
-            }
-            RosterRequest::Suspensions(suspensions) => {
-                sync.membership.accept_suspensions(&suspensions, sync.log.now()).map_err(|error| {
-                    tracing::warn!(%error, "a pushed suspension is refused");
-                    RequestRejection::DoesNotVerify
-                })?;
-                Ok(RosterResponse::Standing(sync.membership.standing()))
-            }
-            RosterRequest::Policy(digest) => policy::serve(&sync.policy, &digest).map(RosterResponse::Policy),
-        });
-        answer.unwrap_or_else(RosterResponse::Refused)
+        self.sync().and_then(|sync| handle_roster_request(sync, request)).unwrap_or_else(RosterResponse::Refused)
     }
 
     fn package(
@@ -88,6 +64,7 @@ impl Serve for StoreServer {
         if tree.size() < request.head || frozen.is_some_and(|frozen| request.to.0 > frozen.0) {
             return Err(RequestRejection::NotFound);
         }
+
         let end = Package::end_after(at, request.head).min(request.to.0).min(at.0 + PACKAGE_LEAVES);
         let entries = sync.store.logs.entries(&request.log, at.0..end).map_err(refusal)?;
         let package = Package::pack(at, entries, request.head, &tree).map_err(|_| RequestRejection::Failed)?;
@@ -95,9 +72,13 @@ impl Serve for StoreServer {
         Ok((package.to_bytes(), next))
     }
 
+    /// Serves a byte range of an envelope, or of a backup that this hub keeps for the peer, if the peer may have
+    /// it.
     fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, RequestRejection> {
         let sync = self.sync()?;
+
         let (total, bytes) = match sync.store.envelopes.kept_backup(&range.header).map_err(refusal)? {
+            // A backup goes only to the hub that it belongs to.
             Some((log, backup)) if owns(&sync.log, peer.hub, &log) => {
                 let from = usize::try_from(range.offset).map_err(|_| RequestRejection::Invalid)?;
                 let rest = backup.get(from..).ok_or(RequestRejection::Invalid)?;
@@ -110,16 +91,19 @@ impl Serve for StoreServer {
                 if !may_have(&sync.log, peer, &log, header.terms().relay) {
                     return Err(RequestRejection::NotAllowed);
                 }
+
                 // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
                 // restored disk may hold objects that were withdrawn since.
                 let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
                 if owns(&sync.log, sync.me, &log) && is_held {
                     return Err(RequestRejection::Busy);
                 }
+
                 let part = sync.store.envelopes.envelope_range(&range.header, range.offset, range.length);
                 part.map_err(refusal)?.ok_or(RequestRejection::NotFound)?
             }
         };
+
         if range.offset > total {
             return Err(RequestRejection::Invalid);
         }
@@ -140,12 +124,44 @@ impl Serve for StoreServer {
     }
 }
 
+/// Answers a peer that asks for rosters or a policy, or pushes rosters or suspensions.
+fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<RosterResponse, RequestRejection> {
+    let membership = &sync.membership;
+
+    match request {
+        // Send as many as fit in one message.
+        RosterRequest::After(version) => {
+            let first_message = portions(membership.next_rosters(version)).into_iter().next();
+            Ok(RosterResponse::Rosters(first_message.unwrap_or_default()))
+        }
+        RosterRequest::Push(rosters) => {
+            if let Err(error) = membership.accept(&rosters, sync.log.now()) {
+                tracing::warn!(%error, "a pushed roster is refused");
+                return Err(RequestRejection::DoesNotVerify);
+            }
+            Ok(RosterResponse::Standing(membership.standing()))
+        }
+        RosterRequest::Suspensions(suspensions) => {
+            // An empty list only asks for this hub's state.
+            if !suspensions.is_empty()
+                && let Err(error) = membership.accept_suspensions(&suspensions, sync.log.now())
+            {
+                tracing::warn!(%error, "a pushed suspension is refused");
+                return Err(RequestRejection::DoesNotVerify);
+            }
+            Ok(RosterResponse::Standing(membership.standing()))
+        }
+        RosterRequest::Policy(digest) => policy::serve(&sync.policy, &digest).map(RosterResponse::Policy),
+    }
+}
+
 fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), RequestRejection> {
     let (log, index) = sync.store.logs.locate_header(digest).map_err(refusal)?.ok_or(RequestRejection::NotFound)?;
     let is_withdrawn = withdrawal::is_withdrawn(&sync.store, &log, index).map_err(refusal)?;
     if is_withdrawn || sync.store.logs.is_behind_fork(&log, index).map_err(refusal)? {
         return Err(RequestRejection::NotFound);
     }
+
     let entry = sync.store.logs.entry(&log, index).map_err(refusal)?;
     let wire = entry.header.ok_or(RequestRejection::NotFound)?;
     let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| RequestRejection::Failed)?;

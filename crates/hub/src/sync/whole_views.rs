@@ -23,6 +23,7 @@ impl ViewHandler for Publisher {
         if owns(&self.log, self.me, &request.log) && !may_send {
             return Err(RequestRejection::Busy);
         }
+
         let payload = payload_for(self, hub, request).map_err(|error| {
             tracing::warn!(%hub, %error, "cannot build the whole view that a hub has requested");
             if error.is_passing() { RequestRejection::Failed } else { RequestRejection::NotAllowed }
@@ -41,6 +42,7 @@ fn payload_for(service: &Publisher, hub: HubId, request: &ViewRequest) -> Result
     if owns(&service.log, service.me, &log) {
         return patches::whole_view(service, hub, &log, index);
     }
+
     // Only the origin decides who else reads its objects.
     if !owns(&service.log, hub, &log) {
         return Ok(None);

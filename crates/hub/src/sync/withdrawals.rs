@@ -59,15 +59,16 @@ pub async fn refresh(sync: &Replicator, recalls: &[WithdrawalRecord]) {
 
 async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&WithdrawalRecord, &HubId) -> bool) {
     let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
-    let asking = hubs.map(|hub| async move {
+    let polls = hubs.map(|hub| async move {
         let recalls: Vec<&WithdrawalRecord> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
         for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
-            let asked = tokio::time::timeout(ASK_TIMEOUT, ask(sync, hub, recalls)).await;
-            let receipts = match asked.unwrap_or(Err(RequestError::TimedOut)) {
+            let response = tokio::time::timeout(ASK_TIMEOUT, ask(sync, hub, recalls)).await;
+            let receipts = match response.unwrap_or(Err(RequestError::TimedOut)) {
                 Ok(receipts) => receipts,
                 Err(RequestError::Unsupported) => vec![None; recalls.len()],
                 Err(error) => return tracing::debug!(%hub, %error, "cannot fetch receipts"),
             };
+
             let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
             let reports = recalls.iter().copied().zip(reports).collect();
             if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.note_reports(hub, reports)) {
@@ -75,7 +76,7 @@ async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&
             }
         }
     });
-    futures::future::join_all(asking).await;
+    futures::future::join_all(polls).await;
 }
 
 /// For each withdrawal, the worst of a hub's receipts for its views.
@@ -89,9 +90,11 @@ async fn ask(
     for views in views.concat().chunks(RECEIPTS_PER_REQUEST_MAX) {
         receipts.extend(sync.network.receipts(hub, &ReceiptsRequest { views: views.to_vec() }).await?);
     }
+
     if receipts.iter().any(|receipt| matches!(receipt, Receipt::Held(ground) if ground.len() > REASON_BYTES_MAX)) {
         return Err(RequestError::UnexpectedAnswer);
     }
+
     let mut receipts = receipts.into_iter();
     Ok(views.iter().map(|views| receipts.by_ref().take(views.len()).max()).collect())
 }

@@ -24,8 +24,10 @@ impl QualityRequirements {
         if self.gate == QualityEnforcement::Off {
             return Vec::new();
         }
+
         let labels = fields::labels(schema, &object.units, FieldRoles::OBJECT_LABEL);
         let labels = labels.iter().map(|label| label.to_lowercase()).collect();
+
         let needs = self.needs.iter().filter_map(|need| match need {
             RequiredField::Title => title(schema, &object.units),
             RequiredField::Confidence => label(CONFIDENCE, &labels)
@@ -52,6 +54,7 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
     if taxonomies.any(|taxonomy| labels.iter().any(|label| is_of(taxonomy, label))) {
         return None;
     }
+
     let names = choice.split('|').map(|taxonomy| format!("`{}`", taxonomy.trim())).collect::<Vec<_>>().join(" or ");
     let advice = format!("add a tag of {names} to the event");
     Some(QualityGap { what: format!("a label of {names}"), advice, units: Vec::new() })
@@ -61,16 +64,28 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
 fn seen(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
     let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
+
     // Drop the last two path segments (the attribute list and the attribute) to get the enclosing object's path.
     let is_in_dated = |unit: &Unit| {
         let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
         object.is_some_and(|object| dated.contains(object))
     };
     let is_undated = |unit: &Unit| schema.is_for_detection(unit) && !is_dated(schema, unit) && !is_in_dated(unit);
-    let undated = Vec::from_iter(units.iter().enumerate().filter_map(|(at, unit)| is_undated(&unit).then_some(at)));
-    let names = schema.field_name(FieldRoles::FIRST_SEEN).zip(schema.field_name(FieldRoles::LAST_SEEN));
-    let times = names.map_or("the times".to_owned(), |(first, last)| format!("`{first}` and `{last}`"));
-    (!undated.is_empty()).then(|| QualityGap {
+    let mut undated = Vec::new();
+    for (position, unit) in units.iter().enumerate() {
+        if is_undated(&unit) {
+            undated.push(position);
+        }
+    }
+    if undated.is_empty() {
+        return None;
+    }
+
+    let times = match (schema.field_name(FieldRoles::FIRST_SEEN), schema.field_name(FieldRoles::LAST_SEEN)) {
+        (Some(first), Some(last)) => format!("`{first}` and `{last}`"),
+        _ => "the times".to_owned(),
+    };
+    Some(QualityGap {
         what: format!("{times} of {} indicators", undated.len()),
         advice: "add the times to each indicator, or to the object that contains it".to_owned(),
         units: undated,

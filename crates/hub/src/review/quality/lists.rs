@@ -20,21 +20,20 @@ pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths.into_iter().filter_map(list_at).collect())
 }
 
+/// Loads all warning lists in a directory. Fails if there is none, or if any cannot be read.
 pub(super) fn read(folder: &Path) -> Result<WarningLists, LoadWarningListsError> {
     let folder = folder.to_owned();
-    let at = |path: &Path| {
-        let path = path.to_owned();
-        move |source| LoadWarningListsError::Read { path, source }
-    };
-    let paths = list_files(&folder).map_err(at(&folder))?;
+    let paths = list_files(&folder).map_err(|source| LoadWarningListsError::Read { path: folder.clone(), source })?;
+
     let mut lists = Vec::new();
-    let mut bytes = 0;
+    let mut total_bytes = 0;
     for path in paths {
-        let json = read_file(&path).map_err(at(&path))?;
-        bytes += json.len();
-        if bytes > BYTES_MAX || lists.len() >= LISTS_MAX {
+        let json = read_file(&path).map_err(|source| LoadWarningListsError::Read { path: path.clone(), source })?;
+        total_bytes += json.len();
+        if total_bytes > BYTES_MAX || lists.len() >= LISTS_MAX {
             return Err(LoadWarningListsError::TooMany { folder });
         }
+
         let list =
             WarningList::parse(&json).map_err(|source| LoadWarningListsError::List { path: path.clone(), source })?;
         if list.unusable > 0 {
@@ -42,6 +41,7 @@ pub(super) fn read(folder: &Path) -> Result<WarningLists, LoadWarningListsError>
         }
         lists.push(list);
     }
+
     if lists.is_empty() { Err(LoadWarningListsError::Empty { folder }) } else { Ok(WarningLists::new(lists)) }
 }
 

@@ -33,7 +33,10 @@ pub struct QualityChecks {
 impl QualityChecks {
     /// Reads the warning lists.
     pub fn load(settings: &PublishConfig) -> Result<Self, LoadWarningListsError> {
-        let lists = settings.warninglists.as_deref().map(lists::read).transpose()?.unwrap_or_default();
+        let lists = match &settings.warninglists {
+            Some(directory) => lists::read(directory)?,
+            None => WarningLists::default(),
+        };
         let demands = settings.quality.clone();
         Ok(Self { lists, hold_s: settings.hold, hold_listed_s: settings.hold_listed, demands })
     }
@@ -54,21 +57,25 @@ impl QualityChecks {
         let mut released: Vec<u32> = plan.views.iter().flat_map(|view| view.units.iter().copied()).collect();
         released.sort_unstable();
         released.dedup();
-        let mut quality = QualityFindings { lacks: self.demands.lacks(schema, object), ..QualityFindings::default() };
+
+        let mut findings = QualityFindings { lacks: self.demands.lacks(schema, object), ..QualityFindings::default() };
         for (position, unit) in object.units.numbered(&released) {
             let position: usize = position as usize;
             let unit: &Unit = &unit;
+
+            // A unit that is on a warning list is not reported again as a benign value.
             let listed = listed(guard.warning_lists(), schema, position, unit);
             if !listed.is_empty() {
-                let room = LISTED_MAX - quality.listed.len();
-                quality.listed.extend(listed.into_iter().take(room));
-            } else if quality.guarded.len() < LISTED_MAX
+                let room = LISTED_MAX - findings.listed.len();
+                findings.listed.extend(listed.into_iter().take(room));
+            } else if findings.guarded.len() < LISTED_MAX
                 && let Some((value, reason)) = guard.check_unit(schema, unit)
             {
-                quality.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
+                findings.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
             }
         }
-        quality
+
+        findings
     }
 
     /// The requirements as text, to detect that they changed.
@@ -94,13 +101,15 @@ fn listed(lists: &WarningLists, schema: &dyn Schema, position: usize, unit: &Uni
     if lists.is_empty() || !schema.is_for_detection(unit) {
         return Vec::new();
     }
-    let label = || format!("{} {}", kind_name(unit.kind), unit.type_name);
-    let of_value = |value: String| {
-        let found = lists.find(&unit.type_name, &value).into_iter();
-        found.map(|found| (found.list.name.clone(), found.entry)).collect::<Vec<_>>()
-    };
-    let entries = values_in(schema, unit).flat_map(of_value);
-    entries.map(|(list, entry)| ListedValue { position, label: label(), list, entry }).collect()
+
+    let mut matches = Vec::new();
+    for value in values_in(schema, unit) {
+        for found in lists.find(&unit.type_name, &value) {
+            let label = format!("{} {}", kind_name(unit.kind), unit.type_name);
+            matches.push(ListedValue { position, label, list: found.list.name.clone(), entry: found.entry });
+        }
+    }
+    matches
 }
 
 #[cfg(test)]

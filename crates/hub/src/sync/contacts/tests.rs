@@ -53,7 +53,7 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     assert!(matches!(end, AppendResponse::Signed { .. } | AppendResponse::Pending { .. }), "{end:?}");
 
     for tries in 1..=8 {
-        assert!(send(sync).is_err());
+        assert!(matches!(send(sync), Err(ContactsError::NotWritten(_))));
         assert_eq!(sent(sync).unwrap().envelopes.len(), 1 + tries);
     }
 }
