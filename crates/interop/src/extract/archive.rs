@@ -27,10 +27,12 @@ impl<'f> Archive<'f> {
         if file.windows(4).filter(|bytes| matches!(bytes, [b'P', b'K', 1, 2])).count() > MEMBERS_MAX {
             return Err(ExtractionError::TooLarge);
         }
+
         let zip = ZipArchive::new(Cursor::new(file)).map_err(|_| ExtractionError::Damaged)?;
         if zip.has_duplicate_names() {
             return Err(ExtractionError::Damaged);
         }
+
         let with_slashes = |name: &[u8]| name.iter().map(|byte| if *byte == b'\\' { b'/' } else { *byte }).collect();
         let names = zip.file_names_raw().map(with_slashes).collect();
         Ok(Self { zip, names })
@@ -61,6 +63,7 @@ impl<'f> Archive<'f> {
         comments
     }
 
+    /// Decompresses a member, and charges its size to `bytes_left`.
     pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
         match self.zip.by_index_raw(index).map(|member| (member.encrypted(), member.compression())) {
             Ok((false, CompressionMethod::Stored | CompressionMethod::Deflated)) => {}
@@ -68,6 +71,7 @@ impl<'f> Archive<'f> {
             Ok((true, _)) => return Err(ExtractionError::Encrypted),
             Err(_) => return Err(ExtractionError::Damaged),
         }
+
         let member = self.zip.by_index(index).map_err(|_| ExtractionError::Damaged)?;
         // Members can overlap, so the compressed bytes count too.
         spend(bytes_left, usize::try_from(member.compressed_size()).unwrap_or(usize::MAX))?;
@@ -75,9 +79,12 @@ impl<'f> Archive<'f> {
         if member.size() > limit as u64 {
             return Err(ExtractionError::TooLarge);
         }
+
+        // The stated size may be false. Reading one byte past the limit shows whether the member exceeds it.
         let mut bytes = Vec::new();
         let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
         spend(bytes_left, bytes.len())?;
+
         match outcome {
             Ok(length) if length > limit => Err(ExtractionError::TooLarge),
             Ok(_) => Ok(bytes),

@@ -63,16 +63,19 @@ impl FromStr for CodePage {
     fn from_str(name: &str) -> Result<Self, IntakeError> {
         let name = name.trim().to_ascii_lowercase();
         let name = if name.parse::<u16>().is_ok() { format!("cp{name}") } else { name };
-        let dos = DOS.into_iter().find(|(known, _)| *known == name);
-        let standard = Encoding::for_label(name.as_bytes())
-            .filter(|encoding| encoding.is_ascii_compatible() && *encoding != encoding_rs::UTF_8);
-        let table = dos
-            .map(|(name, upper_half)| CodePageTable::Dos { name, upper_half })
-            .or(standard.map(CodePageTable::Standard));
-        table.map(Self).ok_or_else(|| {
-            let hint = "name one such as windows-1250 or iso-8859-2; UTF-8 and UTF-16 need no option";
-            IntakeError::new(format!("unknown code page `{}`", name.escape_debug()), hint)
-        })
+        if let Some((name, upper_half)) = DOS.into_iter().find(|(known, _)| *known == name) {
+            return Ok(Self(CodePageTable::Dos { name, upper_half }));
+        }
+
+        if let Some(encoding) = Encoding::for_label(name.as_bytes())
+            && encoding.is_ascii_compatible()
+            && encoding != encoding_rs::UTF_8
+        {
+            return Ok(Self(CodePageTable::Standard(encoding)));
+        }
+
+        let hint = "name one such as windows-1250 or iso-8859-2; UTF-8 and UTF-16 need no option";
+        Err(IntakeError::new(format!("unknown code page `{}`", name.escape_debug()), hint))
     }
 }
 
@@ -143,21 +146,29 @@ impl<'b> LegacyText<'b> {
             CodePage(CodePageTable::Standard(detector.guess(Some(domain.as_bytes()), Utf8Detection::Deny)))
         };
         let is_plausible = |page: &CodePage| page.decode(&sample).lines().all(is_one_language);
+
+        // The detector favours the code page of a domain's country, so ask it without a country, then for each
+        // region.
         let generic = guess("com");
         let guesses = [generic].into_iter().chain(WINDOWS.map(|(_, domain)| guess(domain)));
         let mut candidates: Vec<CodePage> = guesses.filter(is_plausible).collect();
         if candidates.is_empty() {
             candidates.extend(WINDOWS.iter().filter_map(|(name, _)| name.parse().ok()).filter(is_plausible));
         }
+
         if candidates.is_empty() {
             // A wrong multi-byte encoding would swallow ASCII letters.
             let is_single_byte = matches!(generic.0, CodePageTable::Standard(encoding) if encoding.is_single_byte());
-            candidates.extend(is_single_byte.then_some(generic));
+            if is_single_byte {
+                candidates.push(generic);
+            }
             candidates.extend([CodePage::western(), generic]);
         }
+
         let code_page = candidates.first().copied().unwrap_or(generic);
         let text = code_page.decode(&sample);
-        CodePageGuess { code_page, rival: candidates.into_iter().find(|page| page.decode(&sample) != text) }
+        let rival = candidates.into_iter().find(|page| page.decode(&sample) != text);
+        CodePageGuess { code_page, rival }
     }
 
     /// Both decodings of the first fragment on which two code pages differ.
@@ -196,13 +207,15 @@ fn is_one_language(text: &str) -> bool {
         true => !word.contains(is_greek_or_cyrillic),
         false => word.chars().all(is_greek_or_cyrillic) || word.chars().nth(3).is_none(),
     };
-    let small = text.to_lowercase();
-    let accented = || small.chars().filter(|c| c.is_alphabetic() && !c.is_ascii() && !is_greek_or_cyrillic(*c));
+
+    let lowercase = text.to_lowercase();
+    let accented = || lowercase.chars().filter(|c| c.is_alphabetic() && !c.is_ascii() && !is_greek_or_cyrillic(*c));
     let has_inner_capital =
         text.chars().zip(text.chars().skip(1)).any(|(a, b)| a.is_lowercase() && b.is_uppercase() && !b.is_ascii());
+
     has_only_words(text)
         && !has_inner_capital
-        && !UNLIKELY.iter().any(|letters| small.contains(letters))
+        && !UNLIKELY.iter().any(|letters| lowercase.contains(letters))
         && text.split(|c: char| !c.is_alphabetic()).all(is_word)
         && ALPHABETS.split_whitespace().any(|alphabet| accented().all(|c| alphabet.contains(c)))
 }

@@ -135,9 +135,11 @@ impl TextCollector {
         if text.is_empty() {
             return Ok(());
         }
+
         let name = if let TextLocation::Property(name) = &place { name.len() } else { 0 };
         let room = self.text_left.checked_sub(2 * size_of::<TextFragment>() + name).ok_or(ExtractionError::TooLarge)?;
         let (kept, rest) = text.split_at(text.floor_char_boundary(room));
+
         self.text_left = room - kept.len();
         self.found.pieces.push(TextFragment { place, text: kept.to_owned() });
         if rest.is_empty() { Ok(()) } else { Err(ExtractionError::TooLarge) }

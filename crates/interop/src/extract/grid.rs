@@ -84,10 +84,13 @@ impl TableTextWriter {
         if table.row.len() >= COLUMNS_MAX {
             return Err(ExtractionError::TooLarge);
         }
+
         table.open = Some(table.row.len());
         for _ in 0..span.columns.clamp(1, COLUMNS_MAX / 4) {
-            let above = table.above.get(table.row.len()).filter(|_| span.continues);
-            let text = above.map(|cell| format!("{}\n", cell.text.trim())).unwrap_or_default();
+            let text = match table.above.get(table.row.len()) {
+                Some(above) if span.continues => format!("{}\n", above.text.trim()),
+                _ => String::new(),
+            };
             table.row.push(Cell { text, rows_below: span.rows.saturating_sub(1) });
         }
         Ok(())
@@ -100,12 +103,14 @@ impl TableTextWriter {
         if self.row_bytes > TEXT_BYTES_MAX {
             return Err(ExtractionError::TooLarge);
         }
+
         let filled: Vec<&str> = table.row.iter().map(|cell| cell.text.trim()).filter(|it| !it.is_empty()).collect();
         table.has_columns |= filled.len() > 1 && !filled.iter().any(|text| text.contains('\t'));
         let line = match table.has_columns {
             true => table.row.iter().map(|cell| tsv_cell(&cell.text)).collect::<Vec<_>>().join("\t"),
             false => table.row.iter().map(|cell| cell.text.trim_matches(['\n', ' '])).collect::<Vec<_>>().join("\n"),
         };
+
         table.text.extend([&line, "\n"]);
         table.above = std::mem::take(&mut table.row);
         table.open = None;

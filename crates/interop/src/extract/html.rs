@@ -21,57 +21,87 @@ pub(crate) fn is_html(text: &str) -> bool {
     ["<!doctype html", "<html", "<body", "<table"].iter().any(|tag| start.starts_with(tag))
 }
 
+/// Extracts the visible and the hidden text of an HTML document. Tables become tab-separated rows.
 pub(crate) fn read(markup: &str) -> Result<HtmlText> {
-    let mut grid = TableTextWriter::default();
-    let mut hidden = String::new();
-    let mut is_preformatted = false;
+    let mut reader = HtmlReader::default();
     let mut rest = markup;
-    while let Some((text, after)) = rest.split_once('<') {
-        write(grid.text(), text, is_preformatted);
-        if let Some(comment) = after.strip_prefix("!--") {
-            let (comment, after) = comment.split_once("-->").unwrap_or((comment, ""));
-            hidden.extend([comment, "\n"]);
-            rest = after;
-            continue;
-        }
-        if !after.starts_with(|c: char| c.is_ascii_alphabetic() || "/!?".contains(c)) {
-            grid.text().push('<');
-            rest = after;
-            continue;
-        }
-        let (tag, after) = after.split_once('>').unwrap_or((after, ""));
-        rest = after;
-        let is_end = tag.starts_with('/');
-        let name = tag.trim_start_matches('/').split(|c: char| c == '/' || c.is_whitespace()).next();
-        let number = |name| attribute(tag, name).and_then(|value| value.parse().ok()).unwrap_or(1);
-        for description in ["alt", "title"].into_iter().filter_map(|name| attribute(tag, name)) {
-            write(&mut hidden, description, false);
-            hidden.push('\n');
-        }
-        match (name.unwrap_or_default().to_ascii_lowercase().as_str(), is_end) {
-            ("style" | "script", false) => {
-                let (code, after) = rest.split_at(rest.find("</").unwrap_or(rest.len()));
-                // A style sheet can display a TLP label. Its other lines are skipped, since they cause false matches.
-                hidden.extend(code.lines().filter(|line| line.contains("TLP")).flat_map(|line| [line, "\n"]));
-                rest = after;
-            }
-            ("table", false) => grid.begin_table()?,
-            ("table", true) => grid.end_table()?,
-            ("tr", _) => grid.end_row()?,
-            ("td" | "th", false) => {
-                grid.begin_cell(CellSpan { columns: number("colspan"), rows: number("rowspan"), continues: false })?;
-            }
-            ("br", _) => grid.text().push('\n'),
-            ("pre", _) => {
-                is_preformatted = !is_end;
-                grid.end_line();
-            }
-            (name, _) if INLINE.split(' ').any(|inline| inline == name) => {}
-            _ => grid.end_line(),
+
+    while let Some((text, after_bracket)) = rest.split_once('<') {
+        write(reader.grid.text(), text, reader.is_preformatted);
+
+        if let Some(comment) = after_bracket.strip_prefix("!--") {
+            let (comment, after_comment) = comment.split_once("-->").unwrap_or((comment, ""));
+            reader.hidden.extend([comment, "\n"]);
+            rest = after_comment;
+        } else if after_bracket.starts_with(|c: char| c.is_ascii_alphabetic() || "/!?".contains(c)) {
+            let (tag, after_tag) = after_bracket.split_once('>').unwrap_or((after_bracket, ""));
+            rest = after_tag;
+            reader.apply_tag(tag, &mut rest)?;
+        } else {
+            // A bracket that opens no tag is text, as in `a < b`.
+            reader.grid.text().push('<');
+            rest = after_bracket;
         }
     }
-    write(grid.text(), rest, is_preformatted);
-    Ok(HtmlText { text: grid.finish()?, hidden })
+
+    write(reader.grid.text(), rest, reader.is_preformatted);
+    Ok(HtmlText { text: reader.grid.finish()?, hidden: reader.hidden })
+}
+
+#[derive(Default)]
+struct HtmlReader {
+    grid: TableTextWriter,
+    hidden: String,
+    is_preformatted: bool,
+}
+
+impl HtmlReader {
+    /// Applies a start or end tag to the layout of the text.
+    ///
+    /// `tag` is what stands between the angle brackets. `rest` follows it, and is advanced past a script or style sheet.
+    fn apply_tag(&mut self, tag: &str, rest: &mut &str) -> Result<()> {
+        // Tooltips and the descriptions of pictures can hold a label too.
+        for description in ["alt", "title"].into_iter().filter_map(|name| attribute(tag, name)) {
+            write(&mut self.hidden, description, false);
+            self.hidden.push('\n');
+        }
+
+        let is_end = tag.starts_with('/');
+        match lowercase_tag_name(tag).as_str() {
+            "style" | "script" if !is_end => self.skip_code(rest),
+            "table" if is_end => self.grid.end_table()?,
+            "table" => self.grid.begin_table()?,
+            "tr" => self.grid.end_row()?,
+            "td" | "th" if !is_end => self.grid.begin_cell(parse_cell_span(tag))?,
+            "br" => self.grid.text().push('\n'),
+            "pre" => {
+                self.is_preformatted = !is_end;
+                self.grid.end_line();
+            }
+            name if INLINE.split(' ').any(|inline| inline == name) => {}
+            _ => self.grid.end_line(),
+        }
+        Ok(())
+    }
+
+    fn skip_code(&mut self, rest: &mut &str) {
+        let (code, after) = rest.split_at(rest.find("</").unwrap_or(rest.len()));
+        // A style sheet can display a TLP label. Its other lines are skipped, since they cause false matches.
+        for line in code.lines().filter(|line| line.contains("TLP")) {
+            self.hidden.extend([line, "\n"]);
+        }
+        *rest = after;
+    }
+}
+
+fn lowercase_tag_name(tag: &str) -> String {
+    let name = tag.trim_start_matches('/').split(|c: char| c == '/' || c.is_whitespace()).next();
+    name.unwrap_or_default().to_ascii_lowercase()
+}
+
+fn parse_cell_span(tag: &str) -> CellSpan {
+    let number = |name| attribute(tag, name).and_then(|value| value.parse().ok()).unwrap_or(1);
+    CellSpan { columns: number("colspan"), rows: number("rowspan"), continues: false }
 }
 
 /// Appends text with its entities resolved and its white space collapsed.
@@ -85,6 +115,7 @@ fn write(out: &mut String, text: &str, is_preformatted: bool) {
         add_html_token(&mut resolved, format!("&{entity}").as_bytes(), false);
         resolved.push_str(rest);
     }
+
     for character in resolved.chars() {
         match character {
             '\u{a0}' => out.push(' '),
@@ -96,9 +127,9 @@ fn write(out: &mut String, text: &str, is_preformatted: bool) {
 }
 
 fn attribute<'t>(tag: &'t str, name: &str) -> Option<&'t str> {
-    let small = tag.to_ascii_lowercase();
+    let lowercase = tag.to_ascii_lowercase();
     let after_name = |(at, _)| tag.get(at + name.len()..)?.trim_start().strip_prefix('=');
-    let value = small.match_indices(name).find_map(after_name)?.trim_start();
+    let value = lowercase.match_indices(name).find_map(after_name)?.trim_start();
     match value.chars().next()? {
         quote @ ('"' | '\'') => value.split(quote).nth(1),
         _ => value.split_whitespace().next(),

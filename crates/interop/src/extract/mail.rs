@@ -6,7 +6,7 @@
 use mail_parser::decoders::base64::base64_decode;
 use mail_parser::decoders::charsets::map::charset_decoder;
 use mail_parser::parsers::MessageStream;
-use mail_parser::{Message, MessageParser, MimeHeaders};
+use mail_parser::{ContentType, Message, MessageParser, MimeHeaders};
 
 use super::{CodePage, ExtractionError, Result, TextFragment, TextLocation, find};
 
@@ -85,80 +85,65 @@ pub(super) fn quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Mail {
+    /// Reads a message or one of its parts: the headers, and then either the nested parts or the content.
     fn entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<()> {
         let (head, body) = split_head(bytes);
         self.header_bytes += head.len();
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
             return Err(ExtractionError::TooLarge);
         }
+
         // Add a header, so that a part without headers still parses.
         let terminated = [b"MIME-Version: 1.0\n", head, b"\n\n"].concat();
         let parser = MessageParser::new().with_mime_headers().default_header_text();
         let headers = parser.parse_headers(&terminated).ok_or(ExtractionError::Damaged)?;
         self.add_headers(&headers);
+
+        // The parser replaces bytes that are not UTF-8, so keep the raw headers for the search for labels.
         if std::str::from_utf8(head).is_err() {
             self.add_hidden(head);
         }
-        let content_type = headers.content_type();
-        let kind = content_type.map_or("text", |it| it.ctype());
-        let subtype = content_type.and_then(|it| it.subtype()).unwrap_or("plain");
-        let parameter = |name| content_type.and_then(|it| it.attribute(name)).unwrap_or_default();
-        let is_encrypted = ENCRYPTED.contains(&subtype) && parameter("smime-type") != "signed-data";
-        if kind == "multipart" && !is_encrypted {
-            return self.multipart(body, parameter("boundary"), subtype == "alternative", role, depth);
+
+        let media_type = MediaType::from_headers(&headers);
+        if media_type.kind == "multipart" && !media_type.is_encrypted() {
+            return self.multipart(body, &media_type, role, depth);
         }
-        if SIGNATURES.contains(&subtype) {
-            return Ok(());
+
+        if !SIGNATURES.contains(&media_type.subtype) {
+            self.parts.push(decode_part(&headers, &media_type, body, role));
         }
-        let file_name = headers.attachment_name().map(str::to_owned);
-        let is_attached = headers.content_disposition().is_some_and(|it| it.is_attachment());
-        let role = match (kind, subtype) {
-            ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => MimePartRole::Hidden,
-            ("text", "plain" | "html") if !is_attached && file_name.is_none() => role,
-            _ => MimePartRole::Attachment,
-        };
-        let charset = parameter("charset").to_ascii_lowercase();
-        let mut content = match subtype {
-            _ if is_encrypted => Err(ExtractionError::Encrypted),
-            "partial" | "external-body" => Err(ExtractionError::Damaged),
-            _ => decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), &charset),
-        };
-        if parameter("format").eq_ignore_ascii_case("flowed") {
-            content = content.map(|text| unflow(&text, parameter("delsp").eq_ignore_ascii_case("yes")));
-        }
-        // Ignore ASCII, and Windows-1252 on attachments: mail programs declare these when they do not know the real encoding.
-        let is_default = |page: &CodePage| {
-            charset.contains("ascii") || role == MimePartRole::Attachment && *page == CodePage::western()
-        };
-        let code_page = charset.parse().ok().filter(|page| !is_default(page));
-        self.parts.push(MimePart { role, file_name, is_html: subtype == "html", code_page, content });
         Ok(())
     }
 
-    fn multipart(
-        &mut self,
-        body: &[u8],
-        boundary: &str,
-        is_alternative: bool,
-        role: MimePartRole,
-        depth: usize,
-    ) -> Result<()> {
+    /// Splits a multipart body at its boundary, and reads each part.
+    fn multipart(&mut self, body: &[u8], media_type: &MediaType<'_>, role: MimePartRole, depth: usize) -> Result<()> {
+        let boundary = media_type.parameter("boundary");
         let delimiter = format!("--{boundary}");
         let is_delimiter =
             |line: &[u8], suffix: &[u8]| line.trim_ascii_end().strip_prefix(delimiter.as_bytes()) == Some(suffix);
+
+        // Exactly one closing delimiter must follow the parts. Without it, the message is truncated.
         let closed = split_at_lines(body, |line, _| is_delimiter(line, b"--"))?;
         let [inside, epilogue] = closed.as_slice() else { return Err(ExtractionError::Damaged) };
         let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
         let [preamble, entities @ ..] = sections.as_slice() else { return Err(ExtractionError::Damaged) };
         self.add_hidden(preamble);
         self.add_hidden(epilogue);
+
         let first = self.parts.len();
-        entities.iter().try_for_each(|entity| self.entity(entity, role, depth + 1))?;
+        for entity in entities {
+            self.entity(entity, role, depth + 1)?;
+        }
+
         // Prefer the HTML body: the plain version has lost the table headings that say whether an address is a victim's.
         let added = self.parts.get_mut(first..).unwrap_or_default();
-        if is_alternative && added.iter().any(|part| part.role == MimePartRole::Body && part.is_html) {
-            let plain = added.iter_mut().filter(|part| part.role == MimePartRole::Body && !part.is_html);
-            plain.for_each(|part| part.role = MimePartRole::Hidden);
+        let has_html_body = added.iter().any(|part| part.role == MimePartRole::Body && part.is_html);
+        if media_type.subtype == "alternative" && has_html_body {
+            for part in added {
+                if part.role == MimePartRole::Body && !part.is_html {
+                    part.role = MimePartRole::Hidden;
+                }
+            }
         }
         Ok(())
     }
@@ -171,12 +156,17 @@ impl Mail {
         }
     }
 
+    /// Records the subject, and the other headers that could hold a label or personal data.
     fn add_headers(&mut self, message: &Message<'_>) {
         for header in message.headers() {
             let Some(value) = header.value().as_text() else { continue };
+
             match header.name().to_ascii_lowercase().as_str() {
                 "subject" => {
-                    self.subject.extend([if self.subject.is_empty() { "" } else { " " }, value]);
+                    if !self.subject.is_empty() {
+                        self.subject.push(' ');
+                    }
+                    self.subject.push_str(value);
                     self.headers.push(TextFragment { place: TextLocation::Margin, text: value.to_owned() });
                 }
                 // RFC 2156: `Personal`, `Private` or `Company-Confidential`.
@@ -193,6 +183,62 @@ impl Mail {
             }
         }
     }
+}
+
+/// A part's `Content-Type`, which is `text/plain` by default.
+struct MediaType<'h> {
+    kind: &'h str,
+    subtype: &'h str,
+    header: Option<&'h ContentType<'h>>,
+}
+
+impl<'h> MediaType<'h> {
+    fn from_headers(headers: &'h Message<'h>) -> Self {
+        let header = headers.content_type();
+        let kind = header.map_or("text", ContentType::ctype);
+        let subtype = header.and_then(ContentType::subtype).unwrap_or("plain");
+        Self { kind, subtype, header }
+    }
+
+    /// The value of a parameter, or an empty text if it is missing.
+    fn parameter(&self, name: &str) -> &'h str {
+        self.header.and_then(|header| header.attribute(name)).unwrap_or_default()
+    }
+
+    fn is_encrypted(&self) -> bool {
+        ENCRYPTED.contains(&self.subtype) && self.parameter("smime-type") != "signed-data"
+    }
+}
+
+/// Decodes a MIME part that has no nested parts. Inline text gets the role `inline_role`.
+fn decode_part(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8], inline_role: MimePartRole) -> MimePart {
+    let file_name = headers.attachment_name().map(str::to_owned);
+    let is_attached = headers.content_disposition().is_some_and(ContentType::is_attachment);
+    let role = match (media_type.kind, media_type.subtype) {
+        ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => MimePartRole::Hidden,
+        ("text", "plain" | "html") if !is_attached && file_name.is_none() => inline_role,
+        _ => MimePartRole::Attachment,
+    };
+
+    let charset = media_type.parameter("charset").to_ascii_lowercase();
+    let mut content = match media_type.subtype {
+        _ if media_type.is_encrypted() => Err(ExtractionError::Encrypted),
+        "partial" | "external-body" => Err(ExtractionError::Damaged),
+        _ => decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), &charset),
+    };
+    if media_type.parameter("format").eq_ignore_ascii_case("flowed") {
+        let deletes_space = media_type.parameter("delsp").eq_ignore_ascii_case("yes");
+        content = content.map(|text| unflow(&text, deletes_space));
+    }
+
+    // Ignore ASCII, and Windows-1252 on attachments: mail programs declare these when they do not know the real encoding.
+    let code_page = match charset.parse::<CodePage>() {
+        Ok(_) if charset.contains("ascii") => None,
+        Ok(page) if role == MimePartRole::Attachment && page == CodePage::western() => None,
+        declared => declared.ok(),
+    };
+
+    MimePart { role, file_name, is_html: media_type.subtype == "html", code_page, content }
 }
 
 /// Decodes the transfer encoding, and converts character sets that are not ASCII-compatible.
@@ -219,14 +265,29 @@ fn unflow(text: &[u8], deletes_space: bool) -> Vec<u8> {
     for line in lines(text) {
         let (quote, rest) = line.split_at(line.iter().take_while(|byte| **byte == b'>').count());
         let rest = rest.strip_prefix(b" ").unwrap_or(rest);
+
+        // A line continues the previous one only if that was wrapped, and is quoted as deeply.
         if open_quote_depth != Some(quote.len()) {
-            joined.extend(open_quote_depth.map(|_| b'\n'));
+            if open_quote_depth.is_some() {
+                joined.push(b'\n');
+            }
             joined.extend(quote);
         }
-        let wrapped = rest.strip_suffix(b" \r\n").or_else(|| rest.strip_suffix(b" \n")).filter(|it| *it != b"--");
-        joined.extend(wrapped.unwrap_or(rest));
-        joined.extend(wrapped.filter(|_| !deletes_space).map(|_| b' '));
-        open_quote_depth = wrapped.map(|_| quote.len());
+
+        // A trailing space marks a wrapped line, except in the signature separator `-- `.
+        match rest.strip_suffix(b" \r\n").or_else(|| rest.strip_suffix(b" \n")) {
+            Some(wrapped) if wrapped != b"--" => {
+                joined.extend(wrapped);
+                if !deletes_space {
+                    joined.push(b' ');
+                }
+                open_quote_depth = Some(quote.len());
+            }
+            _ => {
+                joined.extend(rest);
+                open_quote_depth = None;
+            }
+        }
     }
     joined
 }
@@ -257,7 +318,7 @@ fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> 
 /// A message without a byte order mark, blank lines and the first line of an mbox file.
 fn without_prefix(file: &[u8]) -> &[u8] {
     let file = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file).trim_ascii_start();
-    let envelope = file.starts_with(b"From ").then(|| lines(file).next()).flatten();
+    let envelope = if file.starts_with(b"From ") { lines(file).next() } else { None };
     file.split_at(envelope.map_or(0, <[u8]>::len)).1
 }
 

@@ -116,6 +116,7 @@ fn read_into(sink: &mut TextCollector, file: &[u8]) {
     } else {
         Err(ExtractionError::Binary)
     };
+
     if let Err(reason) = outcome {
         sink.note(reason);
         sink.push(TextLocation::Body, &text::printable_runs(file)).unwrap_or_else(|reason| sink.note(reason));
@@ -127,6 +128,7 @@ impl TextCollector {
         if self.depth == EMBEDDING_DEPTH_MAX {
             return self.note(ExtractionError::Embedded);
         }
+
         let before = self.found.unread.take();
         self.depth += 1;
         read_into(self, file);

@@ -8,16 +8,19 @@ const FONTS: [&str; 4] = ["fntdata", "odttf", "otf", "ttf"];
 /// Parts that only repeat or arrange the content.
 const DERIVED: [&str; 5] = ["mimetype", "layout-cache", "printersettings", "thumbnail", "objectreplacements/"];
 
+/// Collects the text of every part of an office document, including embedded files.
 pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -> Result<()> {
     let mut package = Archive::open(file)?;
     if !package.is_office_document() {
         return Err(ExtractionError::Archive);
     }
+
     let body = package.word_body();
     let names = package.names.iter().map(|name| String::from_utf8_lossy(name).to_lowercase());
     let mut parts: Vec<(usize, String)> = names.enumerate().collect();
     // The manifest says whether the rest is encrypted, and cells refer to the shared strings.
     parts.sort_by_key(|(_, name)| !(name.ends_with("manifest.xml") || name.ends_with("sharedstrings.xml")));
+
     let mut strings = SharedStrings::default();
     let mut has_pictures = false;
     let first_piece = sink.found.pieces.len();
@@ -38,11 +41,16 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -
             _ => sink.embedded(&bytes),
         }
     }
+
+    // A shared string that no cell uses is invisible, but still travels with the file.
     if cells == CellHandling::Read {
         strings.unused().try_for_each(|text| sink.push(TextLocation::Body, text))?;
     }
     sink.push(TextLocation::Comment, &String::from_utf8_lossy(&package.comments()))?;
-    if has_pictures && !sink.found.pieces.iter().skip(first_piece).any(|piece| piece.place == TextLocation::Body) {
+
+    // Pictures without any text are probably a scan, whose labels cannot be read.
+    let mut added = sink.found.pieces.iter().skip(first_piece);
+    if has_pictures && !added.any(|piece| piece.place == TextLocation::Body) {
         sink.note(ExtractionError::Image);
     }
     Ok(())

@@ -21,6 +21,7 @@ pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
         Err(_) if bytes.contains(&0) => return None,
         Err(_) => CodePage::western().decode(bytes).into(),
     };
+
     let controls = text.bytes().filter(|byte| matches!(byte, 0..=8 | 14..=25 | 28..=31)).count();
     (!text.contains('\0') && controls * 100 <= text.len()).then_some(text)
 }
@@ -62,12 +63,18 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<
 
 fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<()> {
     let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    let legacy = LegacyText::of(bytes).filter(|_| !is_utf16).map(|legacy| (legacy.detect().code_page, legacy));
-    let text = legacy.as_ref().map_or(Cow::Borrowed(text), |(code_page, _)| code_page.decode(bytes).into());
+    let legacy = if is_utf16 { None } else { LegacyText::of(bytes) };
+    let legacy = legacy.map(|legacy| (legacy.detect().code_page, legacy));
+    let text = match &legacy {
+        Some((code_page, _)) => Cow::Owned(code_page.decode(bytes)),
+        None => Cow::Borrowed(text),
+    };
+
     sink.push(TextLocation::Body, &text)?;
     if may_be_html && text.contains("</") {
         sink.push(TextLocation::Body, &html::read(&text)?.text)?;
     }
+
     let Some((code_page, legacy)) = legacy else { return Ok(()) };
     let others: Vec<String> = legacy.readings(code_page).flat_map(|(_, others)| others).collect();
     sink.push(TextLocation::Body, &others.join("\n"))

@@ -85,11 +85,14 @@ struct XmlTextWalker<'w> {
 }
 
 impl XmlTextWalker<'_> {
+    /// Walks through the XML from start to end, and writes its text to the innermost open scope.
     fn all(&mut self, xml: &str) -> Result<()> {
         let mut reader = Reader::from_str(xml);
         let config = reader.config_mut();
+        config.expand_empty_elements = true;
         // Excel's VML has unclosed `<br>`.
-        (config.expand_empty_elements, config.check_end_names) = (true, false);
+        config.check_end_names = false;
+
         loop {
             match reader.read_event().map_err(|_| ExtractionError::Damaged)? {
                 Event::Start(element) => self.start(&element)?,
@@ -115,49 +118,79 @@ impl XmlTextWalker<'_> {
         if self.depth > DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
         }
+
         let name = element.local_name().into_inner();
         self.read_attributes(name, element)?;
-        let target = match name {
+        if let Some(target) = self.route_element(name, element)? {
+            self.scopes.push(TextScope { depth: self.depth, target, text: String::new() });
+        }
+        Ok(())
+    }
+
+    /// Decides where the text of an element goes, and tracks the column if it is a cell.
+    ///
+    /// Returns `None` if the text belongs to the enclosing element.
+    fn route_element(&mut self, name: &str, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
+        let skips_cells = self.cells == CellHandling::Skip;
+        Ok(match name {
             "encryption-data" => return Err(ExtractionError::Encrypted),
+
+            // In a properties part, an element is either a property or a wrapper around its value.
             _ if self.is_properties && VALUES.contains(&name) => None,
             _ if self.is_properties => {
-                Some(TextDestination::Piece(property(attribute(element, "name").as_deref().unwrap_or(name))))
+                let property_name = attribute(element, "name");
+                Some(TextDestination::Piece(property(property_name.as_deref().unwrap_or(name))))
             }
+
+            // Text outside the main flow becomes a fragment of its own.
             "oddHeader" | "oddFooter" | "evenHeader" | "evenFooter" | "firstHeader" | "firstFooter" => {
                 Some(TextDestination::SheetMargin)
             }
             "annotation" | "notes" => Some(TextDestination::Piece(TextLocation::Comment)),
             "frame" | "custom-shape" => Some(TextDestination::Piece(TextLocation::Body)),
-            "sst" | "sheetData" | "table-row" if self.cells == CellHandling::Skip => Some(TextDestination::Nothing),
-            "si" | "c" if self.cells == CellHandling::Skip => None,
+
+            // Spreadsheets: `sst` is Excel's table of shared strings, `si` one of those strings, and `c` a cell.
+            "sst" | "sheetData" | "table-row" if skips_cells => Some(TextDestination::Nothing),
+            "si" | "c" if skips_cells => None,
             "si" => Some(TextDestination::SharedString),
-            "c" => {
-                let column = attribute(element, "r").map_or(0, |reference| column_of(&reference));
-                self.end_cells(column.saturating_sub(self.column))?;
-                attribute(element, "t").filter(|kind| kind == "s").map(|_| TextDestination::StringNumber)
-            }
+            "c" => self.start_excel_cell(element)?,
             "table-cell" | "covered-table-cell" => {
                 let repeats = attribute(element, "number-columns-repeated").and_then(|count| count.parse().ok());
                 self.repeats = repeats.unwrap_or(1);
                 None
             }
-            _ => LAYOUT.contains(&name).then_some(TextDestination::Nothing),
-        };
-        self.scopes.extend(target.map(|target| TextScope { depth: self.depth, target, text: String::new() }));
-        Ok(())
+
+            _ if LAYOUT.contains(&name) => Some(TextDestination::Nothing),
+            _ => None,
+        })
     }
 
-    /// The attributes that hold text for people.
+    fn start_excel_cell(&mut self, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
+        // Excel omits empty cells, so pad the row up to this cell's column.
+        let column = attribute(element, "r").map_or(0, |reference| column_of(&reference));
+        self.end_cells(column.saturating_sub(self.column))?;
+
+        match attribute(element, "t").as_deref() {
+            Some("s") => Ok(Some(TextDestination::StringNumber)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Collects those attributes of an element that hold text for people.
     fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<()> {
         let own_name = attribute(element, "name").map(|name| property(&name));
+
         for (key, value) in attributes(element) {
             let place = match (name, key) {
+                // Word draws a watermark as text along a path.
                 ("textpath", "string") => TextLocation::Margin,
                 ("sheet" | "table", "name") => property("sheet"),
                 (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
                     property(key)
                 }
                 ("Relationship", "Target") | ("a", "href") if value.contains(':') => property("link"),
+
+                // A variable's value is filed under the variable's name, which is not collected itself.
                 ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => {
                     own_name.clone().unwrap_or_else(|| property(name))
                 }
@@ -171,24 +204,31 @@ impl XmlTextWalker<'_> {
         Ok(())
     }
 
+    /// Closes the element's scope, if it has one, and writes the tab, line break or space that it stands for.
     fn end(&mut self, name: &str) -> Result<()> {
         if self.depth > 0 && self.scopes.last().is_some_and(|scope| scope.depth == self.depth) {
             self.close_scope()?;
         }
         self.depth = self.depth.saturating_sub(1);
+
         match name {
             "c" | "tc" | "table-cell" | "covered-table-cell" => {
-                if let Some(scope) = self.scopes.last_mut().filter(|scope| !scope.text.ends_with("\t\n")) {
-                    // The last paragraph of a cell does not end the row.
-                    scope.text.truncate(scope.text.strip_suffix('\n').map_or(scope.text.len(), str::len));
+                // The last paragraph of a cell does not end the row.
+                if let Some(scope) = self.scopes.last_mut()
+                    && scope.text.ends_with('\n')
+                    && !scope.text.ends_with("\t\n")
+                {
+                    scope.text.pop();
                 }
                 let count = std::mem::replace(&mut self.repeats, 1);
                 self.end_cells(count)
             }
+
             "row" | "tr" | "table-row" => {
                 self.column = 0;
                 self.write("\n")
             }
+
             "p" | "h" | "br" | "cr" | "line-break" | "li" | "comment" | "text" | "author" | "creator" | "date"
             | "definedName" | "instrText" | "lpstr" | "lpwstr" => self.write("\n"),
             "s" | "f" | "tab" => self.write(" "),
@@ -214,8 +254,10 @@ impl XmlTextWalker<'_> {
         }
     }
 
+    /// Ends the innermost scope, and sends its text to its destination.
     fn close_scope(&mut self) -> Result<()> {
         let Some(TextScope { target, text, .. }) = self.scopes.pop() else { return Ok(()) };
+
         match target {
             TextDestination::Piece(place) => self.sink.push(place, &text),
             TextDestination::SheetMargin => self.sink.push(TextLocation::Margin, &without_codes(&text)),
@@ -226,15 +268,18 @@ impl XmlTextWalker<'_> {
                 self.strings.0.push((text.into(), false));
                 Ok(())
             }
-            TextDestination::StringNumber => {
-                let string = text.trim().parse().ok().and_then(|number: usize| self.strings.0.get_mut(number));
-                let Some((text, is_used)) = string else { return Ok(()) };
-                *is_used = true;
-                let text = text.replace(['\n', '\t'], " ");
-                self.write(&text)
-            }
+            TextDestination::StringNumber => self.append_shared_string(&text),
             TextDestination::Nothing => Ok(()),
         }
+    }
+
+    /// Appends the shared string that a cell refers to, without breaking the row.
+    fn append_shared_string(&mut self, number: &str) -> Result<()> {
+        let Ok(index) = number.trim().parse::<usize>() else { return Ok(()) };
+        let Some((text, is_used)) = self.strings.0.get_mut(index) else { return Ok(()) };
+        *is_used = true;
+        let one_line = text.replace(['\n', '\t'], " ");
+        self.write(&one_line)
     }
 }
 
@@ -247,8 +292,13 @@ pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item 
     // Disable the duplicate attribute check, which would keep every name in memory.
     all.with_checks(false);
     all.map_while(Result::ok).filter(|attribute| attribute.key.as_namespace_binding().is_none()).map(|attribute| {
-        let unescaped = attribute.value.contains('&').then(|| unescape(&attribute.value).ok().map(Cow::into_owned));
-        (attribute.key.local_name().into_inner(), unescaped.flatten().map_or(attribute.value, Cow::Owned))
+        let key = attribute.key.local_name().into_inner();
+        if attribute.value.contains('&')
+            && let Ok(unescaped) = unescape(&attribute.value)
+        {
+            return (key, Cow::Owned(unescaped.into_owned()));
+        }
+        (key, attribute.value)
     })
 }
 
@@ -267,7 +317,8 @@ fn without_codes(margin: &str) -> String {
     let mut text = String::new();
     let mut rest = margin.chars().peekable();
     while let Some(character) = rest.next() {
-        match (character, rest.next_if(|_| character == '&')) {
+        let code = if character == '&' { rest.next() } else { None };
+        match (character, code) {
             (_, Some('"')) => while rest.next().is_some_and(|next| next != '"') {},
             (_, Some('0'..='9')) => while rest.next_if(char::is_ascii_digit).is_some() {},
             (_, Some('K')) => drop(rest.nth(5)),

@@ -82,6 +82,7 @@ impl Font {
         self.widths.get(code).map_or(self.default_width, |(width, _)| *width)
     }
 
+    /// Reads the glyph widths and the encoding of a font with single-byte codes.
     fn read_simple(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
         let scale = objects.items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
         let first = objects.get(members, b"FirstChar").and_then(integer).unwrap_or(0);
@@ -89,28 +90,46 @@ impl Font {
             let width = objects.resolve(width).as_float().unwrap_or(0.0) * scale.unwrap_or(0.001);
             self.widths.insert(sink, code, code, width)?;
         }
-        let stated = objects.dictionary(members, b"Encoding");
-        let base = stated.map_or_else(|| objects.get(members, b"Encoding"), |it| objects.get(it, b"BaseEncoding"));
+
+        // `/Encoding` is either a name, or a dictionary with a base encoding and the differences from it.
+        let encoding = objects.dictionary(members, b"Encoding");
+        let base = match encoding {
+            Some(encoding) => objects.get(encoding, b"BaseEncoding"),
+            None => objects.get(members, b"Encoding"),
+        };
         let base = base.and_then(|base| base.as_name().ok()).filter(|base| base.ends_with(b"Encoding"));
         self.encoded = characters(Object::Name(short(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
+        if let Some(encoding) = encoding {
+            self.apply_differences(sink, objects.items(encoding, b"Differences"))?;
+        }
+
+        sink.spend(64 * ENTRY_COST)
+    }
+
+    /// Applies `/Differences`, in which a code is followed by the names of the glyphs from that code on.
+    fn apply_differences(&mut self, sink: &mut TextCollector, differences: &[Object]) -> Result<()> {
         let mut code = 0usize;
-        for item in stated.map_or(&[][..], |it| objects.items(it, b"Differences")).iter().take(DIFFERENCES_MAX) {
+        for item in differences.iter().take(DIFFERENCES_MAX) {
             match item {
                 Object::Name(name) => {
-                    self.encoded.get_mut(code).into_iter().for_each(|text| *text = glyph(name));
+                    if let Some(text) = self.encoded.get_mut(code) {
+                        *text = glyph(name);
+                    }
                     code += 1;
                 }
                 number => code = integer::<u8>(number).map_or(code, usize::from),
             }
             sink.spend(ENTRY_COST)?;
         }
-        sink.spend(64 * ENTRY_COST)
+        Ok(())
     }
 
     /// `/W` has entries `first [width …]` and `first last width`.
     fn read_composite(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
         let width = |object: Option<&Object>| object.and_then(|it| it.as_float().ok()).unwrap_or(1000.0) / 1000.0;
-        (self.code_bytes, self.default_width) = (2, width(objects.get(members, b"DW")));
+        self.code_bytes = 2;
+        self.default_width = width(objects.get(members, b"DW"));
+
         let mut items = objects.items(members, b"W").iter().map(|item| objects.resolve(item));
         while let (Some(first), Some(next)) = (items.next().and_then(integer), items.next()) {
             sink.spend(ENTRY_COST)?;
@@ -124,30 +143,45 @@ impl Font {
         Ok(())
     }
 
+    /// Reads a `/ToUnicode` map. An entry has two values in a `bfchar` section, and three in a `bfrange` section.
     fn read_map(&mut self, sink: &mut TextCollector, map: &[u8]) -> Result<()> {
         let mut lexer = Lexer { rest: map, values_left: MAP_VALUES_MAX };
         let mut entry = Vec::new();
-        let mut length = 0;
+        let mut entry_length = 0;
+
         while let Some(token) = lexer.token()? {
             match token {
-                Token::Keyword(b"beginbfchar") => length = 2,
-                Token::Keyword(b"beginbfrange") => length = 3,
-                Token::Keyword(_) => (entry, length) = (Vec::new(), 0),
-                Token::Value(value) if length > 0 => entry.push(value),
+                Token::Keyword(b"beginbfchar") => entry_length = 2,
+                Token::Keyword(b"beginbfrange") => entry_length = 3,
+                Token::Keyword(_) => {
+                    entry.clear();
+                    entry_length = 0;
+                }
+                Token::Value(value) if entry_length > 0 => entry.push(value),
                 Token::Value(_) | Token::Comment(_) => {}
             }
-            let code = |object: &Object| code_of(object.as_str().unwrap_or_default());
-            match entry.as_slice() {
-                entry if entry.len() < length => continue,
-                [first, last, Object::Array(texts)] => (code(first)..=code(last))
-                    .zip(texts)
-                    .try_for_each(|(code, text)| self.mapped.insert(sink, code, code, units(text)))?,
-                [first, last, text] | [first @ last, text] => {
-                    self.mapped.insert(sink, code(first), code(last), units(text))?
-                }
-                _ => {}
+
+            if entry.len() >= entry_length {
+                self.add_map_entry(sink, &entry)?;
+                entry.clear();
             }
-            entry.clear();
+        }
+        Ok(())
+    }
+
+    /// Adds `first last [text …]`, `first last text` or `code text`.
+    fn add_map_entry(&mut self, sink: &mut TextCollector, entry: &[Object]) -> Result<()> {
+        let to_code = |object: &Object| code_of(object.as_str().unwrap_or_default());
+        match entry {
+            [first, last, Object::Array(texts)] => {
+                for (code, text) in (to_code(first)..=to_code(last)).zip(texts) {
+                    self.mapped.insert(sink, code, code, units(text))?;
+                }
+            }
+            [first, last, text] | [first @ last, text] => {
+                self.mapped.insert(sink, to_code(first), to_code(last), units(text))?;
+            }
+            _ => {}
         }
         Ok(())
     }

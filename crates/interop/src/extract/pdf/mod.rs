@@ -47,24 +47,28 @@ fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &
         Object::Dictionary(members) => members,
         Object::Stream(stream) => &stream.dict,
         Object::Array(items) => return items.iter().try_for_each(|item| strings(sink, objects, key, item)),
-        _ => {
-            let object = objects.resolve(object);
-            let Ok(bytes) = object.as_str() else { return Ok(()) };
-            sink.spend(bytes.len() + key.len())?;
-            let text = decode_text_string(object).unwrap_or_default();
-            return match key {
-                // Skip binary strings, such as identifiers, signatures and colour tables.
-                _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
-                b"Contents" | b"RC" => sink.push(TextLocation::Comment, &text),
-                _ => sink.push(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
-            };
-        }
+        _ => return collect_string(sink, key, objects.resolve(object)),
     };
-    // Also read dynamic forms, and attachments whose streams declare no type.
+
+    // Dynamic forms, and attachments whose streams declare no type, count as embedded files that were not read.
     let is_untyped =
         |file: &Object| objects.resolve(file).as_stream().is_ok_and(|it| !it.dict.has_type(b"EmbeddedFile"));
     if members.has(b"XFA") || (key == b"EF" && members.iter().any(|(_, file)| is_untyped(file))) {
         sink.note(ExtractionError::Embedded);
     }
+
     members.iter().try_for_each(|(key, value)| strings(sink, objects, key, value))
+}
+
+fn collect_string(sink: &mut TextCollector, key: &[u8], object: &Object) -> Result<()> {
+    let Ok(bytes) = object.as_str() else { return Ok(()) };
+    sink.spend(bytes.len() + key.len())?;
+
+    let text = decode_text_string(object).unwrap_or_default();
+    match key {
+        // Skip binary strings, such as identifiers, signatures and colour tables.
+        _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
+        b"Contents" | b"RC" => sink.push(TextLocation::Comment, &text),
+        _ => sink.push(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
+    }
 }

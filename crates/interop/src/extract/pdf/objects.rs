@@ -49,6 +49,7 @@ impl PdfObjects {
             Ok(Some(Token::Value(number))) => integer::<u32>(&number),
             _ => None,
         };
+
         while let (Some(number), Some(offset)) = (next_number(), next_number()) {
             // Offsets only grow, so no byte is read twice.
             let rest = body.get(offset as usize..).filter(|rest| rest.len() <= lexer.rest.len());
@@ -73,6 +74,7 @@ impl PdfObjects {
             .find(|node| node.has_type(b"Catalog"))
             .and_then(|catalog| self.dictionary(catalog, b"Pages"))
             .or_else(|| latest_first().find(|node| node.has_type(b"Pages") && !node.has(b"Parent")));
+
         let mut pending = Vec::from_iter(root);
         let mut seen = HashSet::new();
         let mut pages = Vec::new();
@@ -112,32 +114,37 @@ impl PdfObjects {
 /// The objects outside object streams, with their numbers.
 fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
     let mut objects = Vec::new();
-    let mut numbers = [None; 2];
-    let mut opened = None;
+
+    // An object begins with `number generation obj`, so its number comes two tokens before the keyword.
+    let mut last_two_numbers = [None; 2];
+    let mut open_object = None;
+
     while let Some(token) = lexer.token()? {
         match token {
             Token::Value(Object::Dictionary(trailer)) if trailer.has(b"Encrypt") => {
                 return Err(ExtractionError::Encrypted);
             }
-            Token::Value(value) => match opened.take() {
+            Token::Value(value) => match open_object.take() {
                 Some(number) => {
                     lexer.count_value()?;
                     objects.push((number, value));
                 }
-                None => numbers = [numbers[1], integer::<u32>(&value)],
+                None => last_two_numbers = [last_two_numbers[1], integer::<u32>(&value)],
             },
-            Token::Keyword(b"obj") => opened = numbers[0],
+            Token::Keyword(b"obj") => open_object = last_two_numbers[0],
             Token::Keyword(b"stream") => {
+                // The dictionary that was just read describes this stream.
                 let Some((number, Object::Dictionary(members))) = objects.pop() else {
                     return Err(ExtractionError::Damaged);
                 };
                 let content = stream_content(lexer, members.get(b"Length").ok().and_then(integer))?;
                 objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
             }
-            Token::Keyword(_) => opened = None,
+            Token::Keyword(_) => open_object = None,
             Token::Comment(text) => sink.push(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
         }
     }
+
     Ok(objects)
 }
 
@@ -163,6 +170,7 @@ pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8
         [] | [_] | [b"ASCII85Decode" | b"ASCIIHexDecode", _] => stream.get_plain_content_with_limit(limit),
         _ => return Err(ExtractionError::TooLarge),
     };
+
     match decoded {
         Err(lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. })) => Err(ExtractionError::TooLarge),
         // The library gives nothing, and no error, for invalid Flate data.

@@ -62,8 +62,12 @@ impl<'o> Canvas<'o> {
     }
 
     fn move_line(&mut self, x: f32, y: f32) {
-        self.line = multiply([1.0, 0.0, 0.0, 1.0, x, y], self.line);
-        self.cursor = self.line;
+        self.set_line(multiply([1.0, 0.0, 0.0, 1.0, x, y], self.line));
+    }
+
+    fn set_line(&mut self, line: Matrix) {
+        self.line = line;
+        self.cursor = line;
     }
 
     fn advance(&mut self, distance: f32) {
@@ -84,53 +88,78 @@ struct PdfPageReader<'r> {
     unknown_glyphs: usize,
 }
 
+/// Collects the text of all content streams, beginning with the pages of the latest revision in their order.
 pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
-    let fonts = HashMap::new();
-    let streams = HashMap::new();
-    let text = String::new();
-    let mut reader = PdfPageReader { sink, objects, fonts, streams, text, end: (0.0, 0.0), unknown_glyphs: 0 };
+    let mut reader = PdfPageReader::new(sink, objects);
     let mut has_text = false;
     let mut resources = None;
     let current = objects.current_pages();
     let first_piece = reader.sink.found.pieces.len();
+
     // Visiting a page twice adds no text, because each stream is read once.
     let all = objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"));
     for (position, page) in current.iter().copied().chain(all).enumerate() {
+        // A page inherits its resources from the nearest ancestor that has any.
         let ancestors = std::iter::successors(Some(page), |node| objects.dictionary(node, b"Parent"));
         resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.dictionary(node, b"Resources"));
         let drawn = reader.page(objects.items(page, b"Contents"), resources)?;
+
         has_text |= drawn.text;
         if position < current.len() {
             reader.sink.mark_body(first_piece);
         }
+
+        // A page with only images may be a scan, whose text cannot be read.
         if drawn.image && !drawn.text {
             reader.sink.note(ExtractionError::Image);
         }
     }
+
     if !has_text {
         reader.sink.note(ExtractionError::Image);
     }
+
     // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
     for object in objects.iter() {
-        let Object::Stream(Stream { dict, .. }) = object else { continue };
-        if dict.has(b"BBox") {
-            reader.page(std::slice::from_ref(object), objects.dictionary(dict, b"Resources").or(resources))?;
-        } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
-            // The stream may not be page content (a colour table, say), so only size errors count.
-            let before = reader.sink.found.unread;
-            match reader.page(std::slice::from_ref(object), resources) {
-                Err(ExtractionError::TooLarge) if reader.sink.inflated_left == 0 => {
-                    return Err(ExtractionError::TooLarge);
-                }
-                Err(ExtractionError::TooLarge) => reader.sink.note(ExtractionError::TooLarge),
-                _ => reader.sink.found.unread = before,
-            }
-        }
+        reader.read_loose_stream(object, resources)?;
     }
     Ok(())
 }
 
 impl<'r> PdfPageReader<'r> {
+    fn new(sink: &'r mut TextCollector, objects: &'r PdfObjects) -> Self {
+        Self {
+            sink,
+            objects,
+            fonts: HashMap::new(),
+            streams: HashMap::new(),
+            text: String::new(),
+            end: (0.0, 0.0),
+            unknown_glyphs: 0,
+        }
+    }
+
+    /// Reads an object as if it were a page, if it is a form or a stream that could be page content.
+    fn read_loose_stream(&mut self, object: &'r Object, resources: Option<&'r Dictionary>) -> Result<()> {
+        let Object::Stream(Stream { dict, .. }) = object else { return Ok(()) };
+        let contents = std::slice::from_ref(object);
+
+        if dict.has(b"BBox") {
+            self.page(contents, self.objects.dictionary(dict, b"Resources").or(resources))?;
+        } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
+            // The stream may not be page content (a colour table, say), so only size errors count.
+            let unread_before = self.sink.found.unread;
+            match self.page(contents, resources) {
+                Err(ExtractionError::TooLarge) if self.sink.inflated_left == 0 => {
+                    return Err(ExtractionError::TooLarge);
+                }
+                Err(ExtractionError::TooLarge) => self.sink.note(ExtractionError::TooLarge),
+                _ => self.sink.found.unread = unread_before,
+            }
+        }
+        Ok(())
+    }
+
     fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
         let objects = self.objects;
         let mut canvas = Canvas::new(resources, 0);
@@ -149,13 +178,18 @@ impl<'r> PdfPageReader<'r> {
         Ok(drawn)
     }
 
+    /// Runs the operators of a content stream, unless it was read before. Returns whether it draws text or images.
     fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
         let key = std::ptr::from_ref(stream);
         if let Some(drawn) = self.streams.get(&key) {
             return Ok(*drawn);
         }
+
+        // Mark the stream as read first, so that a form that draws itself does not recurse.
         let mut drawn = DrawnContent::default();
         self.streams.insert(key, drawn);
+
+        // Operands come before their operator.
         let content = decode(self.sink, stream)?;
         let mut lexer = Lexer { rest: &content, values_left: OPERAND_VALUES_MAX };
         let mut operands = Vec::new();
@@ -165,31 +199,42 @@ impl<'r> PdfPageReader<'r> {
                 Token::Value(_) | Token::Comment(_) => {}
                 Token::Keyword(operator) => {
                     if operator == b"ID" {
-                        let is_end = |bytes: &[u8]| matches!(bytes, [a, b'E', b'I', b] if is_space(*a) && is_space(*b));
-                        lexer.take(lexer.rest.windows(4).position(is_end).unwrap_or(usize::MAX));
+                        skip_inline_image(&mut lexer);
                         drawn.image = true;
                     }
+
                     drawn |= self.operate(operator, &operands, canvas)?;
                     operands.clear();
                     lexer.values_left = OPERAND_VALUES_MAX;
                 }
             }
         }
+
         self.streams.insert(key, drawn);
         Ok(drawn)
     }
 
+    /// Applies one operator of a content stream. Operators that neither place text nor draw an object are ignored.
     fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
         let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
         let objects = self.objects;
         let resources = canvas.resources;
-        let named = |kind: &[u8]| objects.get(objects.dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
+        let find_resource =
+            |kind: &[u8]| objects.get(objects.dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
+
         match operator {
+            // Save, restore or transform the graphics state.
             b"q" if canvas.saved.len() < SAVED_STATES_MAX => canvas.saved.push(canvas.state.clone()),
-            b"Q" => canvas.saved.pop().into_iter().for_each(|state| canvas.state = state),
+            b"Q" => {
+                if let Some(state) = canvas.saved.pop() {
+                    canvas.state = state;
+                }
+            }
             b"cm" => canvas.state.transform = multiply(std::array::from_fn(number), canvas.state.transform),
-            b"BT" => (canvas.line, canvas.cursor) = (IDENTITY, IDENTITY),
-            b"Tm" => (canvas.line, canvas.cursor) = (std::array::from_fn(number), std::array::from_fn(number)),
+
+            // Set the position, spacing and font of the text that follows.
+            b"BT" => canvas.set_line(IDENTITY),
+            b"Tm" => canvas.set_line(std::array::from_fn(number)),
             b"Tc" => canvas.state.character_spacing = number(0),
             b"TL" => canvas.state.leading = number(0),
             b"Td" => canvas.move_line(number(0), number(1)),
@@ -198,31 +243,36 @@ impl<'r> PdfPageReader<'r> {
                 canvas.move_line(number(0), number(1));
             }
             b"Tf" => {
-                let font = named(b"Font").and_then(|font| font.as_dict().ok());
-                (canvas.state.font, canvas.state.size) = (font.map(|font| self.font(font)).transpose()?, number(1));
-            }
-            b"T*" | b"'" | b"\"" | b"Tj" | b"TJ" => {
-                if !matches!(operator, b"Tj" | b"TJ") {
-                    canvas.move_line(0.0, -canvas.state.leading);
-                }
-                let items = match operands.last() {
-                    Some(Object::Array(items)) => items.as_slice(),
-                    last => last.map_or(&[][..], std::slice::from_ref),
+                canvas.state.font = match find_resource(b"Font") {
+                    Some(Object::Dictionary(font)) => Some(self.font(font)?),
+                    _ => None,
                 };
-                return self.show(items, canvas);
+                canvas.state.size = number(1);
             }
-            b"Do" => match named(b"XObject") {
-                Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => return Err(ExtractionError::TooLarge),
-                Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
-                    let resources = objects.dictionary(&form.dict, b"Resources").or(resources);
-                    let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
-                    return self.stream(form, &mut inner);
-                }
-                _ => return Ok(DrawnContent { text: false, image: true }),
-            },
+
+            // Draw text on this line, text on the next line, or a form or image.
+            b"Tj" | b"TJ" => return self.show(text_items(operands), canvas),
+            b"T*" | b"'" | b"\"" => {
+                canvas.move_line(0.0, -canvas.state.leading);
+                return self.show(text_items(operands), canvas);
+            }
+            b"Do" => return self.draw_external_object(find_resource(b"XObject"), canvas),
             _ => {}
         }
         Ok(DrawnContent::default())
+    }
+
+    /// Reads the text of a form. Any other external object counts as an image.
+    fn draw_external_object(&mut self, object: Option<&'r Object>, canvas: &Canvas<'r>) -> Result<DrawnContent> {
+        match object {
+            Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => Err(ExtractionError::TooLarge),
+            Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
+                let resources = self.objects.dictionary(&form.dict, b"Resources").or(canvas.resources);
+                let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
+                self.stream(form, &mut inner)
+            }
+            _ => Ok(DrawnContent { text: false, image: true }),
+        }
     }
 
     fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>> {
@@ -239,8 +289,10 @@ impl<'r> PdfPageReader<'r> {
     fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
         let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
         let before = self.text.len();
+
         for item in items {
             let Object::String(codes, _) = item else {
+                // The distance is in thousandths of the font size.
                 canvas.advance(-item.as_float().unwrap_or(0.0) / 1000.0 * size);
                 continue;
             };
@@ -248,9 +300,13 @@ impl<'r> PdfPageReader<'r> {
                 self.sink.note(ExtractionError::Font);
                 break;
             };
+
+            // A PDF need not contain spaces or line breaks, so infer them from the gap to the previous glyph.
             self.text.extend(separator(self.end, multiply(canvas.cursor, transform), size));
             for code in codes.chunks(font.code_bytes).map(code_of) {
-                self.unknown_glyphs = if font.write(code, &mut self.text) { 0 } else { self.unknown_glyphs + 1 };
+                // A run of glyphs without text could hide a label.
+                let is_mapped = font.write(code, &mut self.text);
+                self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
                 if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
                     self.sink.note(ExtractionError::Font);
                 }
@@ -259,10 +315,28 @@ impl<'r> PdfPageReader<'r> {
                 }
                 canvas.advance(font.width(code) * size + character_spacing);
             }
+
             let [.., x, y] = multiply(canvas.cursor, transform);
             self.end = (x, y);
         }
-        Ok(DrawnContent { text: self.text.get(before..).is_some_and(|text| !text.trim().is_empty()), image: false })
+
+        let added_text = self.text.get(before..).unwrap_or_default();
+        Ok(DrawnContent { text: !added_text.trim().is_empty(), image: false })
+    }
+}
+
+/// Skips the binary data of an inline image, which ends at the keyword `EI`.
+fn skip_inline_image(lexer: &mut Lexer<'_>) {
+    let is_end = |bytes: &[u8]| matches!(bytes, [a, b'E', b'I', b] if is_space(*a) && is_space(*b));
+    lexer.take(lexer.rest.windows(4).position(is_end).unwrap_or(usize::MAX));
+}
+
+/// What a text operator draws: the items of its last operand, or that operand itself.
+fn text_items(operands: &[Object]) -> &[Object] {
+    match operands.last() {
+        Some(Object::Array(items)) => items,
+        Some(item) => std::slice::from_ref(item),
+        None => &[],
     }
 }
 

@@ -40,12 +40,15 @@ impl<'b> Lexer<'b> {
         self.take(self.rest.iter().take_while(|byte| is_part(**byte)).count())
     }
 
+    /// Reads the next token, inside `depth` arrays and dictionaries. A whole array or dictionary is one token.
     fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>> {
         self.take_while(is_space);
         let word = self.take_while(is_regular);
         if !word.is_empty() {
             return Ok(Some(number(word).map_or(Token::Keyword(word), Token::Value)));
         }
+
+        // Anything but a number or a keyword begins with a delimiter, which gives its type.
         let length = if self.rest.starts_with(b"<<") || self.rest.starts_with(b">>") { 2 } else { 1 };
         let value = match self.take(length) {
             b"" => return Ok(None),
@@ -58,31 +61,36 @@ impl<'b> Lexer<'b> {
                 Object::string_literal(hexadecimal(digits))
             }
             b"[" => Object::Array(self.items(b"]", depth)?),
-            b"<<" => {
-                let mut items = self.items(b">>", depth)?.into_iter();
-                let mut members = lopdf::Dictionary::new();
-                while let Some(key) = items.next() {
-                    if let (Object::Name(key), Some(value)) = (key, items.next()) {
-                        members.set(key, value);
-                    }
-                }
-                Object::Dictionary(members)
-            }
+            b"<<" => Object::Dictionary(self.read_dictionary(depth)?),
             other => return Ok(Some(Token::Keyword(other))),
         };
         Ok(Some(Token::Value(value)))
     }
 
+    fn read_dictionary(&mut self, depth: usize) -> Result<lopdf::Dictionary> {
+        let mut items = self.items(b">>", depth)?.into_iter();
+        let mut members = lopdf::Dictionary::new();
+        while let Some(key) = items.next() {
+            if let (Object::Name(key), Some(value)) = (key, items.next()) {
+                members.set(key, value);
+            }
+        }
+        Ok(members)
+    }
+
+    /// Reads the values of an array or dictionary, up to the closing bracket `end`.
     fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>> {
         if depth == DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
         }
+
         let mut items = Vec::new();
         loop {
             let item = match self.token_at(depth + 1)?.ok_or(ExtractionError::Damaged)? {
                 Token::Keyword(word) if word == end => break,
                 Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
                 Token::Keyword(b"R") => {
+                    // A reference is `number generation R`, and its two numbers were already read as items.
                     let _generation = items.pop();
                     let number = items.pop().as_ref().and_then(integer).ok_or(ExtractionError::Damaged)?;
                     items.push(Object::Reference((number, 0)));
@@ -93,9 +101,11 @@ impl<'b> Lexer<'b> {
                 Token::Comment(_) => continue,
                 Token::Value(value) => value,
             };
+
             self.count_value()?;
             items.push(item);
         }
+
         items.shrink_to_fit();
         Ok(items)
     }
@@ -150,7 +160,11 @@ pub(super) fn integer<T: TryFrom<i64>>(object: &Object) -> Option<T> {
 }
 
 fn number(word: &[u8]) -> Option<Object> {
-    let text = std::str::from_utf8(word).ok().filter(|_| matches!(word, [b'0'..=b'9' | b'+' | b'-' | b'.', ..]))?;
+    if !matches!(word, [b'0'..=b'9' | b'+' | b'-' | b'.', ..]) {
+        return None;
+    }
+
+    let text = std::str::from_utf8(word).ok()?;
     text.parse().map(Object::Integer).ok().or_else(|| text.parse().map(Object::Real).ok())
 }
 
