@@ -117,7 +117,9 @@ impl WrappedFile {
 
     /// Appends the document to JSON Lines output.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
-        out.extend((!out.is_empty()).then_some(b'\n'));
+        if !out.is_empty() {
+            out.push(b'\n');
+        }
         // Cannot fail: strings and numbers always serialise, and writing to a `Vec` succeeds.
         let _ = serde_json::to_writer(out, self);
     }

@@ -166,29 +166,27 @@ impl Format for FileFormat {
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         let (mut document, _) = units::rebuild(self.0, view.units())?;
-        (document.uuid, document.version) = (Some(view.share().uuid.hyphenated()), Some(view.share().version.0));
+        document.uuid = Some(view.share().uuid.hyphenated());
+        document.version = Some(view.share().version.0);
         Ok(document.line())
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         let left_out = units::rebuild(self.0, view.units()).map_or(0, |(_, left_out)| left_out);
-        Vec::from_iter((left_out > 0).then(|| Loss { what: format!("{left_out} rules that need a withheld rule") }))
+        if left_out == 0 {
+            return Vec::new();
+        }
+        vec![Loss { what: format!("{left_out} rules that need a withheld rule") }]
     }
 
+    /// Applies a reviewer's correction to the wrapper as a new version. The file itself stays unchanged.
     fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         let (mut document, _) =
             WrappedFile::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectionError::Unsupported)?;
+
         let at_the_source = match correction {
             Correction::Label(tlp) => {
-                let marked = MarkedFile::of(&document).map_err(|_| CorrectionError::Unsupported)?;
-                match stated_label(&marked) {
-                    StatedLabel::Unreadable => return Err(CorrectionError::Unsupported),
-                    _ if marked.has_question => document.reviewed = true,
-                    StatedLabel::Absent => {}
-                    StatedLabel::InText(stated) if *tlp >= stated => {}
-                    StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectionError::Labelled),
-                }
-                document.tlp = Some(marked.container.tlp.map_or(*tlp, |given| given.max(*tlp)).label().to_owned());
+                apply_reviewed_label(&mut document, *tlp)?;
                 format!("publish it with `--label {tlp}`")
             }
             Correction::Role { elements, role } => {
@@ -197,6 +195,7 @@ impl Format for FileFormat {
                 format!("write `{tag}` in a comment of each such rule or file")
             }
         };
+
         document.version = Some(document.version.ok_or(CorrectionError::NoVersion)?.saturating_add(1));
         Ok(CorrectedDocument { native: document.line(), at_the_source })
     }
@@ -207,6 +206,22 @@ impl FileFormat {
     const fn not_normalised(self) -> ParseError {
         ParseError::NotThisFormat { format: self.0.name(), reason: "it is not a wrapped file that passed intake" }
     }
+}
+
+/// Gives a file the label that a reviewer chose. A label that the file already has is never lowered.
+fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), CorrectionError> {
+    let marked = MarkedFile::of(document).map_err(|_| CorrectionError::Unsupported)?;
+    match stated_label(&marked) {
+        StatedLabel::Unreadable => return Err(CorrectionError::Unsupported),
+        _ if marked.has_question => document.reviewed = true,
+        StatedLabel::Absent => {}
+        StatedLabel::InText(stated) if tlp >= stated => {}
+        StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectionError::Labelled),
+    }
+
+    let strictest = marked.container.tlp.unwrap_or(tlp).max(tlp);
+    document.tlp = Some(strictest.label().to_owned());
+    Ok(())
 }
 
 /// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.

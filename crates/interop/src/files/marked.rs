@@ -47,6 +47,7 @@ impl MarkedFile {
         let parts = parts(document)?;
         let container = StatedHandling { floor, ..StatedHandling::default() };
         let mut marked = Self { parts, container, stated: Vec::new(), has_question: false, warnings: Vec::new() };
+
         if let Some(label) = &document.tlp {
             let mut reading = LabelCollector::new("file", &mut marked.warnings);
             reading.label(signs::colour(label).map_or(Label::Held(HeldReason::UnknownLabel), Label::Tlp), label);
@@ -56,6 +57,7 @@ impl MarkedFile {
             (Some(text), FileKind::Sigma | FileKind::Yara) => marked.read_rules(text),
             _ => marked.read_signed_file(document),
         }
+
         marked.restrict_by_needs();
         marked.mark_container();
         Ok(marked)
@@ -70,50 +72,75 @@ impl MarkedFile {
     fn read_signed_file(&mut self, document: &WrappedFile) {
         let (found, unread) = inspect(&document.file().unwrap_or_default(), document.text.is_some());
         self.stated.push(read("file", &mut self.warnings, restricting(found)));
+
         let is_accepted = document.not_inspected || document.reviewed;
         let is_unclear = !document.reviewed && found.holds(level(&self.container));
         self.warnings.extend(unread.map(|reason| Warning::NotInspected { reason, is_accepted }));
-        self.warnings.extend(is_unclear.then_some(Warning::UnclearSignInFile));
+        if is_unclear {
+            self.warnings.push(Warning::UnclearSignInFile);
+        }
         self.has_question = is_unclear || (unread.is_some() && !is_accepted);
     }
 
+    /// Works out the handling of each part of a rule file, from its own fields and from the comments around it.
     fn read_rules(&mut self, text: &str) {
         let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
         // A restriction in a comment applies to all later rules, or to all rules if it ends the file. Labelled rules are exempt.
         let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
-        let mut section = read("file", &mut self.warnings, restricting(footer));
+        let mut inherited = read("file", &mut self.warnings, restricting(footer));
+
         for part in &self.parts {
             let is_header = part.kind == PartKind::Header;
-            let start = if is_header { part.range.end } else { part.body.start };
-            let above = signs_in(part.range.start..start);
+            let code_start = if is_header { part.range.end } else { part.body.start };
+            let above = signs_in(part.range.start..code_start);
             let place = if is_header { "file".to_owned() } else { format!("rule `{}`", printable(&part.name)) };
-            let found = part.signs.and(above).and(restricting(signs_in(start..part.range.end)));
-            let mut own = read(&place, &mut self.warnings, found);
+
+            // Text inside a rule can restrict it, but cannot give it a label.
+            let found = part.signs.and(above).and(restricting(signs_in(code_start..part.range.end)));
+            let mut handling = read(&place, &mut self.warnings, found);
             if let Some(label) = part.unreadable_label.clone() {
-                own = own.and(&StatedHandling::held());
+                handling = handling.and(&StatedHandling::held());
                 self.warnings.push(Warning::HeldLabel { label, place });
             }
+
             // Comments above an import are about the file.
             if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
-                self.container = self.container.and(&own);
+                self.container = self.container.and(&handling);
             }
-            section = section.and(&read("file", &mut Vec::new(), restricting(above)));
-            let own = if part.signs.label.is_some() { own } else { own.and(&section) };
-            self.stated.push(if part.fault.is_some() { own.own_organisation_only() } else { own });
+
+            inherited = inherited.and(&read("file", &mut Vec::new(), restricting(above)));
+            if part.signs.label.is_none() {
+                handling = handling.and(&inherited);
+            }
+            if part.fault.is_some() {
+                handling = handling.own_organisation_only();
+            }
+            self.stated.push(handling);
         }
-        self.report_rules(text);
+
+        self.warn_of_invalid_rules(text);
+        self.warn_of_omitted_rules(text);
     }
 
-    /// Adds warnings for invalid rules, which are not shared, and for rules that rule sets omit.
-    fn report_rules(&mut self, text: &str) {
+    /// Adds warnings for invalid rules, which are not shared.
+    fn warn_of_invalid_rules(&mut self, text: &str) {
         let mut faults = self.parts.iter().filter_map(|part| Some((printable(&part.name), part.fault.as_ref()?)));
         for (rule, fault) in faults.by_ref().take(FAULTS_LISTED_MAX) {
             self.warnings.push(Warning::InvalidRule { rule, fault: fault.in_file(text) });
         }
-        self.warnings.extend(Some(faults.count()).filter(|more| *more > 0).map(Warning::MoreInvalidRules));
+
+        let unlisted = faults.count();
+        if unlisted > 0 {
+            self.warnings.push(Warning::MoreInvalidRules(unlisted));
+        }
+    }
+
+    /// Adds warnings for valid rules that rule sets omit.
+    fn warn_of_omitted_rules(&mut self, text: &str) {
         let mut unloadable = 0;
         for part in self.parts.iter().filter(|part| part.kind == PartKind::Content && part.fault.is_none()) {
-            let (Some(external), rule) = (&part.external, printable(&part.name)) else { continue };
+            let Some(external) = &part.external else { continue };
+            let rule = printable(&part.name);
             unloadable += usize::from(matches!(external, UnmetRequirement::Unloadable(_)));
             self.warnings.push(match external {
                 UnmetRequirement::Name(name) => Warning::ExternalVariable { rule, name: printable(name) },
@@ -123,8 +150,10 @@ impl MarkedFile {
                 UnmetRequirement::Unloadable(fault) => Warning::UnloadableRule { rule, fault: fault.in_file(text) },
             });
         }
-        let more = unloadable.saturating_sub(FAULTS_LISTED_MAX);
-        self.warnings.extend((more > 0).then_some(Warning::MoreUnloadableRules(more)));
+
+        if unloadable > FAULTS_LISTED_MAX {
+            self.warnings.push(Warning::MoreUnloadableRules(unloadable - FAULTS_LISTED_MAX));
+        }
     }
 
     /// Makes each rule at least as restricted as its transitive dependencies.
@@ -139,7 +168,9 @@ impl MarkedFile {
                 let Some(stated) = self.stated.get_mut(*user) else { continue };
                 let before = (stated.floor, stated.marking().ok());
                 *stated = stated.and(&limits);
-                changed.extend(((stated.floor, stated.marking().ok()) != before).then_some(*user));
+                if (stated.floor, stated.marking().ok()) != before {
+                    changed.insert(*user);
+                }
             }
         }
     }
@@ -148,8 +179,14 @@ impl MarkedFile {
     fn mark_container(&mut self) {
         let is_rule = |part: &FilePart| part.kind == PartKind::Content && part.fault.is_none();
         let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
+
+        let tlp = if self.container.tlp.is_none() {
+            rules().map(|rule| rule.tlp.and(level(rule))).min().flatten()
+        } else {
+            None
+        };
         let widest = StatedHandling {
-            tlp: rules().map(|rule| rule.tlp.and(level(rule))).min().flatten().filter(|_| self.container.tlp.is_none()),
+            tlp,
             floor: rules().map(level).min().flatten(),
             held: rules().map(|rule| rule.held).min().flatten(),
             ..StatedHandling::default()

@@ -131,31 +131,38 @@ pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p FilePart>) -> V
     let mut users = vec![Vec::new(); parts.len()];
     for (position, part) in parts.enumerate() {
         for needed in &part.needs {
-            users.get_mut(*needed).into_iter().for_each(|users| users.push(position));
+            if let Some(users) = users.get_mut(*needed) {
+                users.push(position);
+            }
         }
     }
     users
 }
 
 /// Marks rules that depend on an invalid rule as invalid. Fails if the file has no rules.
-pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule: &str) -> Result<(), IntakeError> {
+pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule_message: &str) -> Result<(), IntakeError> {
     if parts.iter().all(|part| part.kind != PartKind::Content) {
-        return Err(IntakeError::new(no_rule, "publish a file that has one"));
+        return Err(IntakeError::new(no_rule_message, "publish a file that has one"));
     }
+
     for part in &mut parts {
         part.needs.sort_unstable();
         part.needs.dedup();
     }
-    let users = users(parts.iter().map(|part| &**part));
-    let mut failed: Vec<usize> = (0..).zip(&parts).filter(|(_, it)| it.fault.is_some()).map(|(at, _)| at).collect();
+
+    // Each part that becomes invalid is queued in turn, so the error also reaches indirect dependents.
+    let dependents = users(parts.iter().map(|part| &**part));
+    let invalid = parts.iter().enumerate().filter(|(_, part)| part.fault.is_some());
+    let mut failed: Vec<usize> = invalid.map(|(position, _)| position).collect();
     while let Some(position) = failed.pop() {
         let name = parts.get(position).map(|part| printable(&part.name)).unwrap_or_default();
-        for user in users.get(position).into_iter().flatten() {
-            let Some(part) = parts.get_mut(*user).filter(|part| part.fault.is_none()) else { continue };
+        let Some(direct_dependents) = dependents.get(position) else { continue };
+        for dependent in direct_dependents {
+            let Some(part) = parts.get_mut(*dependent).filter(|part| part.fault.is_none()) else { continue };
             let cause = format!("it needs the invalid rule `{name}`");
             part.fault = Some(RuleError::new(part.body.start, cause, "correct that rule"));
             part.has_inherited_fault = true;
-            failed.push(*user);
+            failed.push(*dependent);
         }
     }
     Ok(())
@@ -165,7 +172,10 @@ pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule: &str
 pub(super) fn require_valid_rule(text: &str, parts: &[FilePart]) -> Result<(), IntakeError> {
     let has_valid = parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none());
     let first = parts.iter().filter(|part| !part.has_inherited_fault).find_map(|part| part.fault.as_ref());
-    first.filter(|_| !has_valid).map_or(Ok(()), |fault| Err(fault.in_file(text)))
+    match first {
+        Some(fault) if !has_valid => Err(fault.in_file(text)),
+        _ => Ok(()),
+    }
 }
 
 /// Finds the end of the file header: the last blank line in the leading comments. Comments directly above a rule belong to it.

@@ -4,6 +4,7 @@
 //! suffix, and YARA's wildcards and global rules are confined to their own file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::units::Units;
@@ -17,6 +18,16 @@ use crate::labelling::printable;
 const SUFFIX_BYTES: usize = 9;
 /// Upper bound on how much a name or a rule's comment can grow from one set to another.
 const GROWTH_BYTES_MAX: usize = 16;
+
+/// A range of a file, and the text that replaces it.
+type Edit = (Range<usize>, String);
+
+/// The rules of one Sigma file that share a name or id.
+struct SigmaNameUse {
+    /// What the first of them is called in the set.
+    name_in_set: String,
+    rules: u32,
+}
 
 /// A rule set that is written one object at a time.
 pub struct RuleSet {
@@ -37,7 +48,8 @@ pub struct RuleSet {
 impl RuleSet {
     /// An empty set. Without `with_externals` it leaves out YARA rules that need a variable or module which a plain scanner lacks.
     pub fn new(kind: FileKind, with_externals: bool) -> Self {
-        let reserved = yara::reserved_names().filter(|_| kind == FileKind::Yara).map(str::to_owned).collect();
+        let reserved =
+            if kind == FileKind::Yara { yara::reserved_names().map(str::to_owned).collect() } else { BTreeSet::new() };
         let (defined, taken, attempts, imported, files) = Default::default();
         Self { kind, with_externals, defined, reserved, taken, attempts, imported, files }
     }
@@ -95,36 +107,28 @@ impl RuleSet {
 
     /// Claims `name` or, if it is taken, the first free alternative from attempt `first` on.
     fn take(&mut self, name: &str, first: u32, alternative: impl Fn(u32) -> String) -> String {
-        let mut claim = |it: &str| !self.reserved.contains(it) && self.taken.insert(it.to_owned());
+        let mut claim = |candidate: &str| !self.reserved.contains(candidate) && self.taken.insert(candidate.to_owned());
         if claim(name) {
             return name.to_owned();
         }
         let next = self.attempts.entry(alternative(0)).or_default();
         let mut candidates = (first.max(*next)..).map(|attempt| (attempt, alternative(attempt)));
-        let (attempt, given) = candidates.find(|(_, it)| claim(it.as_str())).unwrap_or_default();
+        let (attempt, given) = candidates.find(|(_, candidate)| claim(candidate.as_str())).unwrap_or_default();
         *next = attempt + 1;
         given
     }
 
+    /// Renders the rules of a Sigma file under names that are unique in the set. An omitted rule becomes a comment.
     fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::SigmaItem]) -> String {
-        // Maps each original name to its first rule's name in the set, and to the number of rules that have it.
-        let mut renamed = BTreeMap::<&str, (String, u32)>::new();
-        let mut edits = Vec::new();
-        for item in items {
-            let mut own = Vec::new();
-            for name in &item.names {
-                let earlier = renamed.get(name.text.as_str()).map_or(0, |(_, count)| *count);
-                let given = self.take(&name.text, earlier, |attempt| sigma_name(&name.text, uuid, attempt));
-                own.extend((given != name.text).then(|| (name.range.clone(), given.clone())));
-                renamed.entry(name.text.as_str()).or_insert((given, 0)).1 += 1;
-            }
-            edits.push(own);
-        }
+        // Claim all names first, since a rule can refer to a later one.
+        let mut names = BTreeMap::new();
+        let renames: Vec<Vec<Edit>> = items.iter().map(|item| self.claim_sigma_names(uuid, item, &mut names)).collect();
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
         let reasons = with_dependents(&parts, parts.iter().map(|part| own_reason(part)).collect());
+
         let mut out = String::new();
         let mut header = "";
-        for ((item, mut edits), reason) in items.iter().zip(edits).zip(reasons) {
+        for ((item, mut edits), reason) in items.iter().zip(renames).zip(reasons) {
             let part = &item.part;
             if part.kind == PartKind::Header {
                 header = text.get(part.range.clone()).unwrap_or_default();
@@ -134,26 +138,45 @@ impl RuleSet {
                 out.push_str(&self.note(&printable(&part.name), &reason));
                 continue;
             }
-            for name in &item.references {
-                let given = renamed.get(name.text.as_str()).filter(|(given, _)| *given != name.text);
-                edits.extend(given.map(|(given, _)| (name.range.clone(), given.clone())));
+
+            for reference in &item.references {
+                if let Some(target) = names.get(reference.text.as_str())
+                    && target.name_in_set != reference.text
+                {
+                    edits.push((reference.range.clone(), target.name_in_set.clone()));
+                }
             }
-            // Keep only comments from around a rule, so that each rule is exactly one YAML document.
-            let above = text.get(part.range.start..part.body.start).unwrap_or_default();
-            let above = above.get(..above.rfind('\n').map_or(0, |end| end + 1)).unwrap_or_default();
-            let mut rule = String::new();
-            splice(&mut rule, text, part.range.start + above.len()..part.body.end, edits);
+
+            // The file's header, with its licence, goes above the first rule that is included.
             out.push_str(&format!("---\n# {source}\n"));
             push_comments(&mut out, std::mem::take(&mut header));
-            push_comments(&mut out, above);
-            out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(without_separator));
-            out.extend((!out.ends_with('\n')).then_some('\n'));
-            push_comments(&mut out, text.get(part.body.end..part.range.end).unwrap_or_default());
+            push_sigma_rule(&mut out, text, part, edits);
         }
+
+        // A template must not apply to the rules of the next file.
         if items.iter().any(|item| item.part.kind == PartKind::Template) {
             out.push_str("---\naction: reset\n");
         }
         out
+    }
+
+    /// Claims a rule's id and name, and returns the edits for those that had to change.
+    fn claim_sigma_names<'i>(
+        &mut self,
+        uuid: ObjectUuid,
+        item: &'i sigma::SigmaItem,
+        names: &mut BTreeMap<&'i str, SigmaNameUse>,
+    ) -> Vec<Edit> {
+        let mut edits = Vec::new();
+        for name in &item.names {
+            let earlier_rules = names.get(name.text.as_str()).map_or(0, |name_use| name_use.rules);
+            let name_in_set = self.take(&name.text, earlier_rules, |attempt| sigma_name(&name.text, uuid, attempt));
+            if name_in_set != name.text {
+                edits.push((name.range.clone(), name_in_set.clone()));
+            }
+            names.entry(name.text.as_str()).or_insert(SigmaNameUse { name_in_set, rules: 0 }).rules += 1;
+        }
+        edits
     }
 
     /// Why the set must omit a YARA rule or import, ignoring its dependencies.
@@ -171,58 +194,120 @@ impl RuleSet {
         None
     }
 
+    /// Renders the rules of a YARA file under names that are unique in the set. An omitted rule becomes a comment.
     fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
-        let is_rule = |item: &yara::YaraItem| item.part.kind == PartKind::Content;
-        let name_of = |item: &yara::YaraItem| {
-            let name = item.part.name.as_str();
-            let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
-            match is_rule(item) && item.part.fault.is_none() {
-                true => self.take(name, 0, |attempt| with_suffix(stem, uuid, attempt)),
-                false => String::new(),
-            }
-        };
-        let names: Vec<String> = items.iter().map(name_of).collect();
+        let names: Vec<String> = items.iter().map(|item| self.claim_yara_name(uuid, item)).collect();
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
         let reasons = with_dependents(&parts, items.iter().map(|item| self.yara_reason(item)).collect());
-        let joined = |positions: &[usize], separator: &str| {
-            positions.iter().filter_map(|at| names.get(*at)).map(String::as_str).collect::<Vec<_>>().join(separator)
-        };
-        let globals: Vec<usize> =
-            (0..).zip(items).filter(|(_, item)| item.global.is_some()).map(|(at, _)| at).collect();
+        let globals = find_global_rules(items);
+
         // A rule can only name earlier ones, so global rules come first, with all that they use.
-        let mut is_early: Vec<bool> = items.iter().map(|item| !is_rule(item) || item.global.is_some()).collect();
-        for (position, item) in items.iter().enumerate().rev() {
-            if is_early.get(position) == Some(&true) {
-                for used in item.references.iter().flat_map(|(_, rules)| rules) {
-                    is_early.get_mut(*used).into_iter().for_each(|is_early| *is_early = true);
-                }
-            }
-        }
-        let mut order: Vec<_> = items.iter().zip(&names).zip(reasons).zip(is_early).collect();
-        order.sort_by_key(|(_, is_early)| !is_early);
+        let mut ordered: Vec<_> = items.iter().zip(&names).zip(reasons).zip(find_early_items(items)).collect();
+        ordered.sort_by_key(|(_, is_early)| !is_early);
+
         let mut out = format!("\n// {source}\n");
-        for (((item, name), reason), is_early) in order {
+        for (((item, name), reason), is_early) in ordered {
             let part = &item.part;
             if let Some(reason) = reason {
-                out.extend(is_rule(item).then(|| self.note(&printable(&part.name), &reason)));
+                if part.kind == PartKind::Content {
+                    out.push_str(&self.note(&printable(&part.name), &reason));
+                }
                 continue;
             }
-            let mut edits: Vec<_> =
-                item.references.iter().map(|(range, rules)| (range.clone(), joined(rules, ", "))).collect();
-            edits.extend(is_rule(item).then(|| (item.name.clone(), name.clone())));
-            edits.extend(item.global.clone().map(|keyword| (keyword, String::new())));
-            if !is_early && !globals.is_empty() {
-                let start = item.condition.start;
-                let end = item.condition.end;
-                edits.push((start..start, format!("{} and (", joined(&globals, " and "))));
-                edits.push((end..end, ")".to_owned()));
+
+            let required_globals = if is_early { &[] } else { globals.as_slice() };
+            let mut edits = build_yara_edits(item, name, &names, required_globals);
+            let is_repeated_import = part.kind == PartKind::Import && !self.imported.insert(part.name.clone());
+            if is_repeated_import {
+                edits.push((item.name.clone(), String::new()));
             }
-            let is_repeated = part.kind == PartKind::Import && !self.imported.insert(part.name.clone());
-            edits.extend(is_repeated.then(|| (item.name.clone(), String::new())));
             splice(&mut out, text, part.range.clone(), edits);
-            out.extend((!out.ends_with('\n')).then_some('\n'));
+            end_line(&mut out);
         }
         out
+    }
+
+    /// Claims a name for a valid rule. Any other item gets an empty name.
+    fn claim_yara_name(&mut self, uuid: ObjectUuid, item: &yara::YaraItem) -> String {
+        if item.part.kind != PartKind::Content || item.part.fault.is_some() {
+            return String::new();
+        }
+
+        let name = item.part.name.as_str();
+        let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
+        self.take(name, 0, |attempt| with_suffix(stem, uuid, attempt))
+    }
+}
+
+fn find_global_rules(items: &[yara::YaraItem]) -> Vec<usize> {
+    items.iter().enumerate().filter(|(_, item)| item.global.is_some()).map(|(position, _)| position).collect()
+}
+
+/// For each item, whether it is a header, an import, a global rule, or a rule that a global rule depends on.
+fn find_early_items(items: &[yara::YaraItem]) -> Vec<bool> {
+    let mut is_early: Vec<bool> =
+        items.iter().map(|item| item.part.kind != PartKind::Content || item.global.is_some()).collect();
+
+    // References only point backwards, so one pass from the end finds indirect dependencies too.
+    for (position, item) in items.iter().enumerate().rev() {
+        if is_early.get(position) != Some(&true) {
+            continue;
+        }
+        for used in item.references.iter().flat_map(|(_, rules)| rules) {
+            if let Some(flag) = is_early.get_mut(*used) {
+                *flag = true;
+            }
+        }
+    }
+    is_early
+}
+
+/// Builds the edits that rename a YARA rule to `name`, and keep it apart from the rules of other files.
+///
+/// `names` has the new name of each item of the file, and `globals` the positions of the global rules that apply.
+fn build_yara_edits(item: &yara::YaraItem, name: &str, names: &[String], globals: &[usize]) -> Vec<Edit> {
+    // Spell out wildcards, which would also match the rules of other files.
+    let mut edits = Vec::new();
+    for (range, rules) in &item.references {
+        edits.push((range.clone(), join_names(names, rules, ", ")));
+    }
+    if item.part.kind == PartKind::Content {
+        edits.push((item.name.clone(), name.to_owned()));
+    }
+
+    // A global rule would apply to the whole set. Make it an ordinary one, which this file's rules require.
+    if let Some(keyword) = &item.global {
+        edits.push((keyword.clone(), String::new()));
+    }
+    if !globals.is_empty() {
+        let Range { start, end } = item.condition;
+        edits.push((start..start, format!("{} and (", join_names(names, globals, " and "))));
+        edits.push((end..end, ")".to_owned()));
+    }
+    edits
+}
+
+fn join_names(names: &[String], positions: &[usize], separator: &str) -> String {
+    positions.iter().filter_map(|position| names.get(*position)).map(String::as_str).collect::<Vec<_>>().join(separator)
+}
+
+/// Appends a Sigma rule. Of the text around it only comments are kept, so that it is exactly one YAML document.
+fn push_sigma_rule(out: &mut String, text: &str, part: &FilePart, edits: Vec<Edit>) {
+    let before = text.get(part.range.start..part.body.start).unwrap_or_default();
+    let lines_above = before.get(..before.rfind('\n').map_or(0, |end| end + 1)).unwrap_or_default();
+    push_comments(out, lines_above);
+
+    let mut rule = String::new();
+    splice(&mut rule, text, part.range.start + lines_above.len()..part.body.end, edits);
+    out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(without_separator));
+    end_line(out);
+
+    push_comments(out, text.get(part.body.end..part.range.end).unwrap_or_default());
+}
+
+fn end_line(out: &mut String) {
+    if !out.ends_with('\n') {
+        out.push('\n');
     }
 }
 

@@ -22,20 +22,6 @@ const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Byst
 /// Builds one unit for the file and one for each part. Each is followed by its `cresset:identifier` tag, if it has one.
 pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
-    let first_tag = [PathStep::Key("tags".into()), PathStep::Ordinal(0)];
-    let mut add = |unit: Unit, place: &[PathStep], text: &str| {
-        let in_text = ROLES.into_iter().filter_map(IdentifierRole::tag).find(|tag| text.contains(tag));
-        let answer = unit.uuid.and_then(|uuid| document.answers.get(&uuid.hyphenated())).map(String::as_str);
-        let tag = answer.or(in_text).map(|tag| Unit {
-            kind: UnitKind::Tag,
-            type_name: "tag".to_owned(),
-            uuid: None,
-            marking: unit.marking.clone(),
-            attributes: vec![field(&[place, &first_tag[..]].concat(), "tag", tag)],
-        });
-        units.push(unit);
-        tag.into_iter().for_each(|tag| units.push(tag));
-    };
     let title = document.title.iter().map(|title| field(&[], "title", title));
     let container = Unit {
         kind: UnitKind::Container,
@@ -44,7 +30,8 @@ pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) 
         marking: marked.marking(&marked.container)?,
         attributes: std::iter::once(field(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
     };
-    add(container, &[], "");
+    push_with_role_tag(&mut units, document, container, &[], "");
+
     let ids = part_ids(&marked.parts, uuid);
     for ((part, stated), id) in marked.parts.iter().zip(&marked.stated).zip(&ids) {
         let place = [PathStep::Key("parts".into()), PathStep::Uuid(id.0)];
@@ -56,6 +43,7 @@ pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) 
             PartKind::Template => (UnitKind::Other, "template", ""),
             PartKind::Content => (UnitKind::Object, document.kind.name(), part.name.as_str()),
         };
+
         // Invalid rules are not shared, so indexing their values would block other rules. Do that only above TLP:GREEN.
         let has_mentions = part.fault.is_none() || level(stated) > Some(Tlp::Green);
         let fields = [
@@ -67,10 +55,33 @@ pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) 
         ];
         let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
         let attributes = fields.map(|(key, value)| field(&place, key, value)).collect();
+
         let marking = marked.marking(stated)?;
-        add(Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes }, &place, text);
+        let unit = Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes };
+        push_with_role_tag(&mut units, document, unit, &place, text);
     }
     Ok(units)
+}
+
+/// Adds a unit, and then its `cresset:identifier` tag. A reviewer's answer overrides a tag in the unit's `text`.
+fn push_with_role_tag(units: &mut Units, document: &WrappedFile, unit: Unit, place: &[PathStep], text: &str) {
+    let in_text = ROLES.into_iter().filter_map(IdentifierRole::tag).find(|tag| text.contains(tag));
+    let answer = unit.uuid.and_then(|uuid| document.answers.get(&uuid.hyphenated())).map(String::as_str);
+    let Some(tag) = answer.or(in_text) else {
+        units.push(unit);
+        return;
+    };
+
+    let tag_path = [place, &[PathStep::Key("tags".into()), PathStep::Ordinal(0)]].concat();
+    let tag_unit = Unit {
+        kind: UnitKind::Tag,
+        type_name: "tag".to_owned(),
+        uuid: None,
+        marking: unit.marking.clone(),
+        attributes: vec![field(&tag_path, "tag", tag)],
+    };
+    units.push(unit);
+    units.push(tag_unit);
 }
 
 /// Derives part UUIDs that are stable across versions. Positions are not used, as they would reveal withheld rules.
@@ -101,10 +112,10 @@ fn field(place: &[PathStep], key: &str, text: &str) -> Attribute {
 /// Rebuilds the document from units. Also returns the number of rules omitted because a dependency is missing.
 pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usize), RebuildError> {
     let mut document = WrappedFile { kind, ..WrappedFile::default() };
-    let mut texts = Vec::new();
-    let mut users = BTreeMap::<Option<ObjectUuid>, Vec<Option<ObjectUuid>>>::new();
-    let mut references = 0;
+    let mut parts = VisibleParts::default();
     let object = units.first().and_then(|container| container.uuid);
+
+    // A field's path says what it is: the title, a part's tag, the file's tag, or a part's content.
     for unit in units.iter() {
         for attribute in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
             let value = fields::text(attribute).ok_or(RebuildError::Container)?;
@@ -116,37 +127,65 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usi
                 [_, PathStep::Ordinal(_), PathStep::Key(key)] if key == "tag" => {
                     document.answers.extend(object.map(|uuid| (uuid.hyphenated(), value.into_owned())));
                 }
-                [_, PathStep::Uuid(id), PathStep::Key(key)] => {
-                    let id = Some(ObjectUuid(*id));
-                    match key.as_str() {
-                        "text" => texts.push((id, value.into_owned())),
-                        "base64" if kind == FileKind::File => document.base64 = Some(value.into_owned()),
-                        "needs" => {
-                            for needed in value.split(' ').take(NEEDS_MAX + 1) {
-                                users.entry(ObjectUuid::parse_hyphenated(needed).ok()).or_default().push(id);
-                                references += 1;
-                            }
-                        }
-                        _ => {}
-                    }
-                }
+                [_, PathStep::Uuid(id), PathStep::Key(key)] => match key.as_str() {
+                    "text" => parts.texts.push((ObjectUuid(*id), value.into_owned())),
+                    "base64" if kind == FileKind::File => document.base64 = Some(value.into_owned()),
+                    "needs" => parts.add_dependencies(ObjectUuid(*id), &value),
+                    _ => {}
+                },
                 _ => {}
             }
+
             // Check the limits again: files from other hubs have not passed this hub's import checks.
-            if references > NEEDS_MAX || texts.len() > PARTS_MAX + 2 {
+            if parts.references > NEEDS_MAX || parts.texts.len() > PARTS_MAX + 2 {
                 return Err(RebuildError::Overfull);
             }
         }
     }
-    let mut present: BTreeSet<&Option<ObjectUuid>> = texts.iter().map(|(id, _)| id).collect();
-    let mut missing: Vec<_> = users.keys().filter(|id| !present.contains(id)).collect();
-    let shown = present.len();
-    while let Some(id) = missing.pop() {
-        missing.extend(users.get(id).into_iter().flatten().filter(|user| present.remove(user)));
+
+    let (text, omitted) = parts.join_complete_parts();
+    if !text.is_empty() {
+        document.text = Some(text);
     }
-    let kept = texts.iter().filter(|(id, _)| present.contains(id)).map(|(_, text)| text.as_str());
-    document.text = Some(kept.collect::<String>()).filter(|text| !text.is_empty());
-    Ok((document, shown - present.len()))
+    Ok((document, omitted))
+}
+
+/// The parts of a file that a reader may see.
+#[derive(Default)]
+struct VisibleParts {
+    texts: Vec<(ObjectUuid, String)>,
+    /// The parts that need each part. `None` stands for a malformed UUID, which is always missing.
+    dependents: BTreeMap<Option<ObjectUuid>, Vec<ObjectUuid>>,
+    references: usize,
+}
+
+impl VisibleParts {
+    fn add_dependencies(&mut self, part: ObjectUuid, needs: &str) {
+        for needed in needs.split(' ').take(NEEDS_MAX + 1) {
+            self.dependents.entry(ObjectUuid::parse_hyphenated(needed).ok()).or_default().push(part);
+            self.references += 1;
+        }
+    }
+
+    /// Joins the parts whose transitive dependencies are all visible. Also returns the number of the other parts.
+    fn join_complete_parts(&self) -> (String, usize) {
+        let mut present: BTreeSet<ObjectUuid> = self.texts.iter().map(|(id, _)| *id).collect();
+        let visible = present.len();
+
+        let mut missing: Vec<_> =
+            self.dependents.keys().copied().filter(|id| id.is_none_or(|id| !present.contains(&id))).collect();
+        while let Some(id) = missing.pop() {
+            let Some(dependents) = self.dependents.get(&id) else { continue };
+            for dependent in dependents {
+                if present.remove(dependent) {
+                    missing.push(Some(*dependent));
+                }
+            }
+        }
+
+        let complete = self.texts.iter().filter(|(id, _)| present.contains(id)).map(|(_, text)| text.as_str());
+        (complete.collect(), visible - present.len())
+    }
 }
 
 /// Rebuilds the file from units; `None` if all of it is withheld.

@@ -49,7 +49,7 @@ impl CopyBudget {
 
     /// Clones a node and charges it to the budget. `at` is the offset for errors.
     pub(super) fn copy(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleError> {
-        // Skip `weight()` once the budget is spent, because it walks the whole node.
+        // Skip the estimate once the budget is spent, because it walks the whole node.
         self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.weight()) };
         if self.0 == 0 {
             let cause = format!("aliases and templates expand to more than {} MiB", COPIED_BYTES_MAX >> 20);
@@ -146,6 +146,9 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
         let cause = format!("the rule has more than {SEPARATORS_MAX} lines and commas");
         return Err(RuleError::new(within.start, cause, "split the rule"));
     }
+
+    // pySigma accepts strings and lists that are indented too little, and our parser does not. Repair them one by
+    // one and parse again. If that fails, report the first error.
     let mut source = Cow::Borrowed(source);
     let mut first_fault = None;
     for _ in 0..JOINS_MAX {
@@ -154,10 +157,12 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
             Ok(root) => return Ok(root),
             Err(fault) => fault,
         };
+
         let joined = reader.misindented.and_then(|(at, is_quoted)| dialect::join_lines(&source, at, is_quoted));
         drop(reader);
         let Some(joined) = joined else { return Err(first_fault.unwrap_or(fault)) };
-        (source, first_fault) = (Cow::Owned(joined), first_fault.or(Some(fault)));
+        source = Cow::Owned(joined);
+        first_fault.get_or_insert(fault);
     }
     Err(first_fault.unwrap_or_else(|| invalid(within.start, "invalid indentation")))
 }
@@ -221,14 +226,19 @@ impl<'t> YamlReader<'t> {
         Ok(root.filter(|root: &YamlNode| !matches!(root.value, YamlValue::Null)))
     }
 
+    /// Returns the parser's next event with its byte offset in the file.
     fn next(&mut self) -> Result<(Event<'t>, usize), RuleError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
                 let at = self.offset(&span.start);
+
+                // Tabs are allowed inside quoted and block scalars, so remember where those are.
                 if matches!(&event, Event::Scalar(_, style, ..) if *style != ScalarStyle::Plain) {
                     let end = self.offset(&span.end);
                     self.texts.push(at..end);
                 }
+
+                // The event does not say whether a list or map is written in brackets.
                 if matches!(&event, Event::SequenceStart(..) | Event::MappingStart(..)) {
                     let end = self.offset(&span.end);
                     self.opens_flow = self.source.get(at..end).is_some_and(|start| start.contains(['[', '{']));
@@ -257,17 +267,20 @@ impl<'t> YamlReader<'t> {
         offset
     }
 
+    /// Reads the value that `event` begins at the offset `at`, with all that is nested in it.
     fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
-        let too_deep = || invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}"));
+        check_depth(depth, at)?;
+
         let (value, anchor) = match event {
-            _ if depth > NESTING_DEPTH_MAX => return Err(too_deep()),
             Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::ends_early_in_flow(&text) => {
                 return Err(invalid(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
-                let kind = scalar::type_of(&text).map_err(|cause| invalid(at, cause))?;
-                (kind.map_or(YamlValue::Null, |kind| YamlValue::Scalar(text.into_owned(), kind)), anchor)
-            }
+            // The type of an unquoted scalar follows from its form.
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => match scalar::type_of(&text) {
+                Ok(Some(kind)) => (YamlValue::Scalar(text.into_owned(), kind), anchor),
+                Ok(None) => (YamlValue::Null, anchor),
+                Err(cause) => return Err(invalid(at, cause)),
+            },
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
             {
@@ -279,30 +292,42 @@ impl<'t> YamlReader<'t> {
                 (YamlValue::List(items), anchor)
             }
             Event::MappingStart(anchor, None) => (YamlValue::Map(self.members(depth)?), anchor),
-            Event::Alias(anchor) => {
-                let original = self.anchors.get(&anchor).ok_or_else(|| invalid(at, "an alias refers to itself"))?;
-                let copy = self.budget.copy(original, at)?;
-                self.aliased += copy.count();
-                if self.aliased > ALIASED_MAX {
-                    return Err(invalid(at, &format!("aliases copy more than {ALIASED_MAX} values")));
-                }
-                return if depth + copy.height() > NESTING_DEPTH_MAX { Err(too_deep()) } else { Ok(copy) };
-            }
+            Event::Alias(anchor) => return self.expand_alias(anchor, at, depth),
             // A tag can ask a careless loader to run code.
             _ => {
                 let hint = "put a value that begins with `!` in quotes";
                 return Err(RuleError::new(at, "YAML tags are not supported", hint));
             }
         };
+
+        // The parser numbers anchors from 1, and gives 0 for a value without one.
         let node = YamlNode { at, value };
         if anchor > 0 {
-            let name = dialect::anchor_at(self.source, at - self.start);
-            if !dialect::is_anchor_name(name) || !self.anchor_names.insert(name) {
-                return Err(invalid(at, "an anchor needs a name of its own, of letters, digits, `_` and `-`"));
-            }
-            self.anchors.insert(anchor, self.budget.copy(&node, at)?);
+            self.define_anchor(anchor, &node)?;
         }
         Ok(node)
+    }
+
+    fn define_anchor(&mut self, anchor: usize, node: &YamlNode) -> Result<(), RuleError> {
+        let name = dialect::anchor_at(self.source, node.at - self.start);
+        if !dialect::is_anchor_name(name) || !self.anchor_names.insert(name) {
+            return Err(invalid(node.at, "an anchor needs a name of its own, of letters, digits, `_` and `-`"));
+        }
+        self.anchors.insert(anchor, self.budget.copy(node, node.at)?);
+        Ok(())
+    }
+
+    /// Copies the value of an anchor, within the limits on size and depth.
+    fn expand_alias(&mut self, anchor: usize, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
+        let original = self.anchors.get(&anchor).ok_or_else(|| invalid(at, "an alias refers to itself"))?;
+        let copy = self.budget.copy(original, at)?;
+
+        self.aliased += copy.count();
+        if self.aliased > ALIASED_MAX {
+            return Err(invalid(at, &format!("aliases copy more than {ALIASED_MAX} values")));
+        }
+        check_depth(depth + copy.height(), at)?;
+        Ok(copy)
     }
 
     /// The values of the list or map that the last event began.
@@ -342,6 +367,13 @@ impl<'t> YamlReader<'t> {
         merged.append(&mut members);
         Ok(merged)
     }
+}
+
+fn check_depth(depth: usize, at: usize) -> Result<(), RuleError> {
+    if depth > NESTING_DEPTH_MAX {
+        return Err(invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}")));
+    }
+    Ok(())
 }
 
 fn check_value(value: &YamlNode) -> Result<(), RuleError> {

@@ -25,6 +25,7 @@ use super::part::{
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 use cut::{ItemExtent, NESTING_MAX};
+use error::CORRECT;
 use modules::MODULES;
 use tokens::{Token, YaraTokenKind, tokens};
 use types::YaraType;
@@ -36,7 +37,6 @@ const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filety
 const OTHER_NAMES: &str = "crx cuckoo dex lnk macho magic vt float32 float32be float64 float64be int64 int64be";
 /// Maximum nesting of regular expression groups or hex string alternatives.
 const PATTERN_NESTING_MAX: u8 = 30;
-const CORRECT: &str = "correct the rule there; `yr check FILE` says more";
 
 /// A part of a YARA file with the places that [`RuleSet`](super::RuleSet) rewrites.
 #[derive(Default)]
@@ -112,32 +112,44 @@ pub(super) fn comments_around(text: &str) -> String {
 /// Splits a file into parts, including invalid rules.
 pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     check_text(text, |c| c == '\0')?;
+
+    // The comments at the top of the file become a part of their own.
     let comments = tokens(text, 0).take_while(|token| !token.is_code());
-    let mut at =
+    let mut start =
         header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()));
     let mut file =
         YaraFileParser { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
-    file.items.extend((at > 0).then(|| YaraItem { part: FilePart::header(0..at), ..YaraItem::default() }));
-    while let Some(extent) = cut::next_item(text, at) {
+    if start > 0 {
+        file.items.push(YaraItem { part: FilePart::header(0..start), ..YaraItem::default() });
+    }
+
+    while let Some(extent) = cut::next_item(text, start) {
         // A comment on the line of the closing brace is about this rule.
-        let line = tokens(text, extent.code.end).take_while(|token| !token.is_code());
-        let mut gaps = line.filter(|token| token.kind == YaraTokenKind::Space);
-        let end = gaps.find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1));
-        let end = end.unwrap_or(extent.code.end);
-        let part = FilePart { range: at..end, body: extent.code.start..end, ..FilePart::default() };
+        let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
+        let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
         file.add(part, &extent).map_err(|fault| fault.in_file(text))?;
+
         if file.items.len() > PARTS_MAX {
             return Err(too_many("rules", PARTS_MAX));
         }
         if file.references > REFERENCES_MAX {
             return Err(too_many("references between rules", REFERENCES_MAX));
         }
-        at = end;
+        start = end;
     }
+
+    // Comments at the end of the file belong to the last rule.
     if let Some(last) = file.items.last_mut() {
         last.part.range.end = text.len();
     }
     file.finish()
+}
+
+/// The offset after the next line break outside comments, unless code comes before it.
+fn find_line_end(text: &str, start: usize) -> Option<usize> {
+    let before_code = tokens(text, start).take_while(|token| !token.is_code());
+    let mut gaps = before_code.filter(|token| token.kind == YaraTokenKind::Space);
+    gaps.find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1))
 }
 
 fn syntax_error(at: usize) -> RuleError {
@@ -164,33 +176,42 @@ struct YaraFileParser<'t> {
 }
 
 impl<'t> YaraFileParser<'t> {
-    /// Records a rule's error in its item. An error outside a rule fails the whole file, since it could affect any rule.
+    /// Adds the rule or import at `extent` to the file's items.
+    ///
+    /// A rule's error is recorded in its item. An error outside a rule fails the whole file, since it could affect
+    /// any rule.
     fn add(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let Some(name) = extent.name else {
-            return match self.items.last_mut().filter(|last| last.part.fault.is_some()) {
-                _ if extent.is_directive => self.directive(part, extent),
-                // A stray `}` ended the previous, invalid rule early. This code is the rest of that rule.
-                Some(YaraItem { part: last, .. }) => {
-                    (last.range.end, last.body) = (part.range.end, part.range.end..part.range.end);
-                    add_literals(last, self.text, &extent.code);
-                    Ok(())
-                }
-                None => Err(foreign_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start))),
-            };
+            return if extent.is_directive { self.directive(part, extent) } else { self.add_stray_code(&part, extent) };
         };
+
         let part = FilePart { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
         let mut item = YaraItem { part, name: name.range(), global: extent.global.clone(), ..YaraItem::default() };
         if let Err(fault) = self.rule(&mut item, extent) {
             let part = &mut item.part;
-            (part.fault, part.external) = (foreign_character(self.text, &extent.code).or(Some(fault)), None);
+            part.fault = Some(foreign_character(self.text, &extent.code).unwrap_or(fault));
+            part.external = None;
             add_literals(part, self.text, &extent.code);
             // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
             if !extent.is_closed {
                 part.body.start = part.body.end;
             }
         }
+
         self.rules.entry(name.text.to_owned()).or_insert(self.items.len());
         self.items.push(item);
+        Ok(())
+    }
+
+    /// Adds code outside any rule to the invalid rule before it, which a stray `}` ended early. Fails if there is none.
+    fn add_stray_code(&mut self, part: &FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+        let Some(previous) = self.items.last_mut().filter(|last| last.part.fault.is_some()) else {
+            return Err(foreign_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start)));
+        };
+
+        previous.part.range.end = part.range.end;
+        previous.part.body = part.range.end..part.range.end;
+        add_literals(&mut previous.part, self.text, &extent.code);
         Ok(())
     }
 
@@ -206,7 +227,11 @@ impl<'t> YaraFileParser<'t> {
             let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
             RuleError::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
         })?;
-        parsed.components.pop().filter(|_| parsed.components.is_empty()).ok_or_else(|| syntax_error(code.start))
+
+        match parsed.components.pop() {
+            Some(component) if parsed.components.is_empty() => Ok(component),
+            _ => Err(syntax_error(code.start)),
+        }
     }
 
     fn directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
@@ -220,42 +245,59 @@ impl<'t> YaraFileParser<'t> {
             return Err(syntax_error(extent.code.start));
         }
         self.imports.entry(import.name.clone()).or_insert(self.items.len());
-        let externals = (!MODULES.contains(&import.name.as_str())).then(|| import.name.clone()).into_iter().collect();
-        let (name, part) = (part.body.clone(), FilePart { kind: PartKind::Import, name: import.name, ..part });
+
+        let mut externals = BTreeSet::new();
+        if !MODULES.contains(&import.name.as_str()) {
+            externals.insert(import.name.clone());
+        }
+        let name = part.body.clone();
+        let part = FilePart { kind: PartKind::Import, name: import.name, ..part };
         self.items.push(YaraItem { part, name, externals, ..YaraItem::default() });
         Ok(())
     }
 
+    /// Parses and lints one YARA rule, and fills in its item.
     fn rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         check_rule_size(&extent.code)?;
         let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
+
         // The limits are only effective if the parser and our tokeniser agree on where strings end.
         if let Some(open) = code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n'))
         {
             return Err(RuleError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
         }
-        let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
-        let condition = keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default();
+
+        // Bound the condition's complexity before the recursive parser sees it.
+        let condition = tokens_after_condition_keyword(&code);
         cut::check_condition(condition)?;
         let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
         describe(&mut item.part, &rule);
+        self.check_rule_name(&rule, item.name.start)?;
+
+        let condition = condition.split_last().map_or(&[][..], |(_closing_brace, condition)| condition);
+        let start = condition.first().map_or(0, |first| first.start);
+        let end = condition.last().map_or(0, |last| last.range().end);
+        item.condition = start..end;
+        strings::check_references(&rule.variables, extent.code.start, condition)?;
+        self.resolve(item, condition)?;
+
+        // A rule that does not compile everywhere is still shared, but is left out of rule sets.
+        if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
+            item.part.set_unloadable(fault.shifted(extent.code.start));
+        }
+        Ok(())
+    }
+
+    fn check_rule_name(&self, rule: &Rule, offset: usize) -> Result<(), RuleError> {
         if rule.name.len() > NAME_BYTES_MAX {
             let cause = format!("the rule's name has more than {NAME_BYTES_MAX} characters");
-            return Err(RuleError::new(item.name.start, cause, "shorten it"));
+            return Err(RuleError::new(offset, cause, "shorten it"));
         }
         if self.rules.contains_key(&rule.name) {
             let cause = format!("there are two rules named `{}`", rule.name);
-            return Err(RuleError::new(item.name.start, cause, "rename one"));
-        }
-        let condition = condition.split_last().map_or(&[][..], |(_brace, condition)| condition);
-        item.condition =
-            condition.first().map_or(0, |first| first.start)..condition.last().map_or(0, |last| last.range().end);
-        Self::check_patterns(&rule, extent.code.start, condition)?;
-        self.resolve(item, condition)?;
-        if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
-            item.part.set_unloadable(fault.shifted(extent.code.start));
+            return Err(RuleError::new(offset, cause, "rename one"));
         }
         Ok(())
     }
@@ -271,6 +313,8 @@ impl<'t> YaraFileParser<'t> {
         let source = self.text.get(within.clone()).unwrap_or_default();
         words::check(rule, code, within.start)?;
         strings::check(&rule.variables, source)?;
+
+        // A name in the condition is an earlier rule, an external variable or an imported module.
         let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
         let resolve = |at: usize, name: &str| {
             if item.references.binary_search_by_key(&(within.start + at), |(range, _)| range.start).is_ok() {
@@ -285,70 +329,44 @@ impl<'t> YaraFileParser<'t> {
         types::check(&rule.condition, source, &resolve)
     }
 
-    /// Scanners refuse a rule with a string that is undefined, defined twice or never used.
-    fn check_patterns(rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), RuleError> {
-        let mut defined = BTreeMap::new();
-        for variable in &rule.variables {
-            let at = start + variable.span.start;
-            if defined.insert(variable.name.as_str(), at).is_some() && !variable.name.is_empty() {
-                let cause = format!("there are two strings named `${}`", printable(&variable.name));
-                return Err(RuleError::new(at, cause, "rename one"));
-            }
-        }
-        let mut unused = defined.clone();
-        let mut seen = BTreeSet::new();
-        for token in condition.iter().filter(|token| token.kind == YaraTokenKind::Pattern || token.text == "them") {
-            let name = if token.kind == YaraTokenKind::Pattern { token.text.get(1..).unwrap_or_default() } else { "*" };
-            // A bare `$` refers to the current string of a loop.
-            if name.is_empty() || !seen.insert(name) {
-                continue;
-            }
-            let prefix = name.strip_suffix('*');
-            let from = defined.range(prefix.unwrap_or(name)..).map(|(known, _)| *known);
-            let mut matching =
-                from.take_while(|known| prefix.map_or(*known == name, |it| known.starts_with(it))).peekable();
-            if matching.peek().is_none() {
-                let cause = format!("`{}` names no string of the rule", printable(token.text));
-                return Err(RuleError::new(token.start, cause, CORRECT));
-            }
-            for known in matching {
-                unused.remove(known);
-            }
-        }
-        let Some((name, at)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
-        Err(RuleError::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
-    }
-
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
     fn resolve(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
         let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
-        let mut locals = BTreeSet::new();
+        let mut loop_variables = BTreeSet::new();
         let mut modules = BTreeSet::new();
+
         for (at, token) in condition.iter().enumerate() {
             let name = token.text;
             // The parser accepts a keyword where it expects a name.
             if ["and", "or"].contains(&name) && ["", "(", "and", "or", "not"].contains(&text_at(at.wrapping_sub(1))) {
                 return Err(syntax_error(token.start));
             }
+
             let is_name = token.kind == YaraTokenKind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
             if !is_name || text_at(at.wrapping_sub(1)) == "." || words::OPERATORS.split(' ').any(|word| word == name) {
                 continue;
             }
+
+            // `for x in` and `for key, value in` declare loop variables.
             if text_at(at + 1) == "in" || (text_at(at + 1) == "," && text_at(at + 3) == "in") {
-                locals.insert(name);
+                loop_variables.insert(name);
             }
-            if locals.contains(name) {
+            if loop_variables.contains(name) {
                 continue;
             }
+
+            // A star at the end of a list item is a wildcard, as in `any of (apt_*)`, and not a multiplication.
             let star = condition.get(at + 1).filter(|next| next.text == "*" && [",", ")"].contains(&text_at(at + 2)));
-            let from = self.rules.range(name.to_owned()..);
-            let rules = from.take_while(|(known, _)| *known == name || (star.is_some() && known.starts_with(name)));
-            let rules: Vec<usize> = rules.map(|(_, position)| *position).collect();
+            let rules = self.find_rules(name, star);
             self.references += rules.len();
+
             if self.references > REFERENCES_MAX {
                 break;
             }
-            if let Some(import) = self.imports.get(name).filter(|_| star.is_none()) {
+
+            if star.is_none()
+                && let Some(import) = self.imports.get(name)
+            {
                 if modules.insert(name) {
                     item.part.needs.push(*import);
                     self.references += 1;
@@ -369,6 +387,14 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
+    /// The positions of the earlier rules with this name or, if a star follows it, with this prefix.
+    fn find_rules(&self, name: &str, star: Option<&Token<'_>>) -> Vec<usize> {
+        let candidates = self.rules.range(name.to_owned()..);
+        let matching =
+            candidates.take_while(|(known, _)| *known == name || (star.is_some() && known.starts_with(name)));
+        matching.map(|(_, position)| *position).collect()
+    }
+
     /// Makes every other rule depend on the file's global rules, then marks the rules that depend on an invalid one.
     fn finish(mut self) -> Result<Vec<YaraItem>, IntakeError> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
@@ -384,6 +410,11 @@ impl<'t> YaraFileParser<'t> {
         propagate_rule_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
         Ok(self.items)
     }
+}
+
+fn tokens_after_condition_keyword<'c, 't>(code: &'c [Token<'t>]) -> &'c [Token<'t>] {
+    let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
+    keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default()
 }
 
 fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
@@ -415,9 +446,11 @@ fn describe(part: &mut FilePart, rule: &Rule) {
             part.add_value(&value);
         }
     }
+
     for tag in rule.tags.iter().filter(|tag| tag.tag.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tlp"))) {
         part.add_field("tlp", &tag.tag);
     }
+
     for variable in &rule.variables {
         if let VariableDeclarationValue::Bytes(bytes) = &variable.value {
             part.add_value(&String::from_utf8_lossy(bytes));

@@ -23,44 +23,64 @@ pub(super) fn is_operand(word: &str) -> bool {
 
 /// Checks the grammar of a condition, and that it names only selections that exist.
 pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
-    let consists_of = |word: &str, marks: &str| word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c));
     let mut words = words(text).peekable();
     let mut depth = 0usize;
     let mut negations = 0usize;
     let mut wants_operand = true;
+
+    // Operands and binary operators must alternate.
     while let Some(word) = words.next() {
         negations = if word == "not" { negations + 1 } else { 0 };
+        if depth + negations > NESTING_MAX {
+            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
+        }
+
         match (wants_operand, word) {
-            _ if depth + negations > NESTING_MAX => {
-                return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
-            }
             (true, "not") => {}
             (true, "(") => depth += 1,
             (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
-                let pattern = words.next().unwrap_or_default();
-                if !consists_of(pattern, "_*") {
-                    let pattern = printable(pattern);
-                    return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
-                }
-                let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
-                if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {
-                    return Err(format!("no selection matches `{}`", printable(pattern)));
-                }
+                check_pattern(words.next().unwrap_or_default(), names)?;
                 wants_operand = false;
             }
-            (true, name) if !names.contains(name) => {
-                return Err(format!("the condition names `{}`, which is not a selection", printable(name)));
+            (true, name) => {
+                check_selection_name(name, names)?;
+                wants_operand = false;
             }
-            (true, name) if !consists_of(name, "_-") => {
-                return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", printable(name)));
-            }
-            (true, _) => wants_operand = false,
             (false, "and" | "or") => wants_operand = true,
             (false, ")") if depth > 0 => depth -= 1,
             (false, other) => return Err(format!("unexpected `{}` in the condition", printable(other))),
         }
     }
+
     if wants_operand || depth > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
+}
+
+/// Checks the pattern in `1 of selection_*`.
+fn check_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !has_only_alphanumerics_or(pattern, "_*") {
+        let pattern = printable(pattern);
+        return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
+    }
+
+    let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
+    if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {
+        return Err(format!("no selection matches `{}`", printable(pattern)));
+    }
+    Ok(())
+}
+
+fn check_selection_name(name: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !names.contains(name) {
+        return Err(format!("the condition names `{}`, which is not a selection", printable(name)));
+    }
+    if !has_only_alphanumerics_or(name, "_-") {
+        return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", printable(name)));
+    }
+    Ok(())
+}
+
+fn has_only_alphanumerics_or(word: &str, marks: &str) -> bool {
+    word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
 }
 
 /// Whether a name fits a pattern in which `*` stands for anything.

@@ -33,12 +33,16 @@ pub(super) fn rule(root: &YamlNode) -> Result<(), RuleError> {
     if let Some(section) = root.get("correlation") {
         return correlation(section);
     }
+
     let source = required(root, "logsource")?;
     let is_stated = ["category", "product", "service"].iter().any(|key| source.get(key).is_some());
     ensure(is_stated, source, "`logsource` needs a `category`, `product` or `service`")?;
     for key in ["category", "product", "service", "definition"] {
-        source.get(key).map_or(Ok(()), |value| ensure(value.is_string(), value, &format!("`{key}` must be text")))?;
+        if let Some(value) = source.get(key) {
+            ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
+        }
     }
+
     let Some(filter) = root.get("filter") else {
         return detection::check(required(root, "detection")?, false);
     };
@@ -70,10 +74,12 @@ fn is_date(node: &YamlNode) -> bool {
     node.is(ScalarType::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
 }
 
+/// Checks the descriptive keys of a Sigma rule. Only `title` is required, and unknown keys are allowed.
 fn metadata(root: &YamlNode) -> Result<(), RuleError> {
     let title = required(root, "title")?;
     let fits = title.text().is_none_or(|text| text.chars().count() <= TITLE_CHARS_MAX);
     ensure(fits, title, &format!("`title` has more than {TITLE_CHARS_MAX} characters"))?;
+
     for (key, (_, value)) in root.distinct_members() {
         if matches!(value.value, YamlValue::Null) {
             continue;
@@ -81,6 +87,7 @@ fn metadata(root: &YamlNode) -> Result<(), RuleError> {
         if is_among(key, "references tags fields falsepositives scope related") {
             ensure(matches!(value.value, YamlValue::List(_)), value, &format!("`{key}` must be a list"))?;
         }
+
         match key {
             "taxonomy" if value.text() == Some("") => return Err(invalid(value.at, "`taxonomy` is empty")),
             "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
@@ -90,40 +97,59 @@ fn metadata(root: &YamlNode) -> Result<(), RuleError> {
             "level" => one_of(value, key, LEVELS)?,
             "status" => one_of(value, key, STATUSES)?,
             "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
-            "tags" => value.items().iter().try_for_each(|tag| {
-                let has_namespace = tag.is_string() && tag.text().is_some_and(|text| text.contains('.'));
-                ensure(has_namespace, tag, "a tag needs a namespace, as in `attack.t1059` or `tlp.amber`")
-            })?,
-            "related" => value.items().iter().try_for_each(|related| {
-                id(required(related, "id")?)?;
-                one_of(required(related, "type")?, "type", RELATIONS)
-            })?,
+            "tags" => value.items().iter().try_for_each(check_tag)?,
+            "related" => value.items().iter().try_for_each(check_relation)?,
             _ => {}
         }
     }
     Ok(())
 }
 
+fn check_tag(tag: &YamlNode) -> Result<(), RuleError> {
+    let has_namespace = tag.is_string() && tag.text().is_some_and(|text| text.contains('.'));
+    ensure(has_namespace, tag, "a tag needs a namespace, as in `attack.t1059` or `tlp.amber`")
+}
+
+fn check_relation(related: &YamlNode) -> Result<(), RuleError> {
+    id(required(related, "id")?)?;
+    one_of(required(related, "type")?, "type", RELATIONS)
+}
+
+/// Checks the `correlation` section of a rule: its type, time span, optional keys and condition.
 fn correlation(section: &YamlNode) -> Result<(), RuleError> {
     let kind = required(section, "type")?;
     one_of(kind, "type", CORRELATIONS)?;
     let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
-    let span = required(section, "timespan")?;
-    let count = span.text().and_then(|text| text.strip_suffix(['s', 'm', 'h', 'd', 'w', 'M', 'y']));
-    let is_span = count.is_some_and(|count| !count.starts_with('+') && count.parse::<u32>().is_ok_and(|it| it > 0));
-    ensure(is_span, span, "`timespan` must be like `90s`, `5m` or `1d`")?;
-    let optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
-        section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
-    };
-    optional("generate", |node| node.is(ScalarType::Boolean), "true or false")?;
-    optional("group-by", |node| node.is_string() || matches!(node.value, YamlValue::List(_)), "a list of fields")?;
-    let is_maps = |node: &YamlNode| node.is_map() && node.members().iter().all(|(_, fields)| fields.is_map());
-    optional("aliases", is_maps, "a map of rules and fields for each alias")?;
+
+    check_timespan(required(section, "timespan")?)?;
+    check_optional_correlation_keys(section)?;
+
     match section.get("condition") {
         None if kind.starts_with("temporal") => Ok(()),
         Some(node) if kind.starts_with("temporal") && node.is_string() => expression(node, section.get("rules")),
         _ => required(section, "rules").and_then(|_| threshold(required(section, "condition")?, &kind)),
     }
+}
+
+fn check_timespan(span: &YamlNode) -> Result<(), RuleError> {
+    let count = span.text().and_then(|text| text.strip_suffix(['s', 'm', 'h', 'd', 'w', 'M', 'y']));
+    let is_span =
+        count.is_some_and(|count| !count.starts_with('+') && count.parse::<u32>().is_ok_and(|number| number > 0));
+    ensure(is_span, span, "`timespan` must be like `90s`, `5m` or `1d`")
+}
+
+fn check_optional_correlation_keys(section: &YamlNode) -> Result<(), RuleError> {
+    let check_optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
+        section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
+    };
+    check_optional("generate", |node| node.is(ScalarType::Boolean), "true or false")?;
+    check_optional(
+        "group-by",
+        |node| node.is_string() || matches!(node.value, YamlValue::List(_)),
+        "a list of fields",
+    )?;
+    let is_maps = |node: &YamlNode| node.is_map() && node.members().iter().all(|(_, fields)| fields.is_map());
+    check_optional("aliases", is_maps, "a map of rules and fields for each alias")
 }
 
 /// A condition such as `a and not b`, which must name the same rules as `rules` does.
@@ -144,6 +170,9 @@ fn threshold(node: &YamlNode, kind: &str) -> Result<(), RuleError> {
         |count: &YamlNode| count.is_finite_number() || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
     let compares = matches!(others.as_slice(), [(key, (_, count))] if is_among(key, COMPARISONS) && is_count(count));
     ensure(compares, node, "`condition` must make one comparison with a number, as in `gte: 10`")?;
-    members.get("percentile").map_or(Ok(()), |(_, it)| ensure(is_count(it), it, "`percentile` must be a number"))?;
+
+    if let Some((_, percentile)) = members.get("percentile") {
+        ensure(is_count(percentile), percentile, "`percentile` must be a number")?;
+    }
     if kind.starts_with("value") { required(node, "field").map(drop) } else { Ok(()) }
 }

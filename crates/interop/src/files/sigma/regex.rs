@@ -46,60 +46,94 @@ struct RegexCost {
 
 impl RegexCost {
     fn add(&mut self, other: Self) {
-        (self.size, self.product) = (self.size.saturating_add(other.size), self.product.max(other.product));
+        self.size = self.size.saturating_add(other.size);
+        self.product = self.product.max(other.product);
+    }
+
+    /// Adds the cost of repeating the previous item, which was already counted once.
+    fn add_repetition(&mut self, previous: PreviousToken, times: u64) -> Result<PreviousToken, SigmaRegexError> {
+        let PreviousToken::Item(once) = previous else { return Err(Invalid("a quantifier has nothing to repeat")) };
+        let size = once.size.saturating_mul(times - 1);
+        let product = once.product.max(1).saturating_mul(times);
+        self.add(Self { size, product });
+        Ok(PreviousToken::Quantifier)
+    }
+
+    fn check_limits(self) -> Result<(), SigmaRegexError> {
+        if self.product > COUNT_MAX {
+            return Err(Dialect("RE2 repeats at most 1000 times"));
+        }
+        if self.size > SIZE_MAX {
+            return Err(Dialect("it is too large for RE2"));
+        }
+        Ok(())
     }
 }
 
+/// What an opening parenthesis begins.
+enum Parenthesis {
+    Group,
+    /// Flags for the whole expression, such as `(?i)`.
+    Flags,
+}
+
+/// Checks that both RE2 and Python accept a regular expression, and that its repetitions fit RE2's memory.
 pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut rest = pattern.chars().peekable();
     let mut previous = PreviousToken::Nothing;
     let mut is_start = true;
-    let mut outer = Vec::<RegexCost>::new();
+    let mut outer_costs = Vec::<RegexCost>::new();
     let mut cost = RegexCost::default();
-    let mut names = BTreeSet::new();
+    let mut group_names = BTreeSet::new();
     let item = |size: u64| PreviousToken::Item(RegexCost { size, product: 1 });
+
     while let Some(character) = rest.next() {
         previous = match character {
             '?' if previous == PreviousToken::Quantifier => PreviousToken::Lazy,
             '+' if previous == PreviousToken::Quantifier => return Err(Dialect("RE2 has no possessive quantifier")),
-            '*' | '+' | '?' | '{' => match (if character == '{' { count(&mut rest)? } else { Some(1) }, previous) {
-                (None, _) => item(1),
-                (Some(times), PreviousToken::Item(once)) => {
-                    let size = once.size.saturating_mul(times - 1);
-                    let product = once.product.max(1).saturating_mul(times);
-                    cost.add(RegexCost { size, product });
-                    PreviousToken::Quantifier
-                }
-                (Some(_), _) => return Err(Invalid("a quantifier has nothing to repeat")),
+            '*' | '+' | '?' => cost.add_repetition(previous, 1)?,
+            '{' => match count(&mut rest)? {
+                Some(times) => cost.add_repetition(previous, times)?,
+                None => item(1),
             },
-            '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => PreviousToken::Nothing,
-            '\\' => item(escape(&mut rest)?.map_or(CLASS_SIZE, |_| 1)),
-            '[' => class(&mut rest).map(|()| item(CLASS_SIZE))?,
-            '(' => match opens_group(&mut rest, &mut names)? {
-                true if outer.len() == NESTING_MAX => return Err(Invalid("its groups are nested too deeply")),
-                true => {
-                    outer.push(std::mem::take(&mut cost));
+
+            // A group's cost is summed separately, and counts as one item once the group closes.
+            '(' => match opens_group(&mut rest, &mut group_names)? {
+                Parenthesis::Group if outer_costs.len() == NESTING_MAX => {
+                    return Err(Invalid("its groups are nested too deeply"));
+                }
+                Parenthesis::Group => {
+                    outer_costs.push(std::mem::take(&mut cost));
                     PreviousToken::Nothing
                 }
-                false if is_start => continue,
-                false => return Err(Dialect("flags such as `(?i)` must come first")),
+                Parenthesis::Flags if is_start => continue,
+                Parenthesis::Flags => return Err(Dialect("flags such as `(?i)` must come first")),
             },
-            ')' => PreviousToken::Item(std::mem::replace(&mut cost, outer.pop().ok_or(Invalid("a `)` has no `(`"))?)),
+            ')' => {
+                let outer_cost = outer_costs.pop().ok_or(Invalid("a `)` has no `(`"))?;
+                PreviousToken::Item(std::mem::replace(&mut cost, outer_cost))
+            }
+
+            // Anchors and `|` cannot be repeated.
             '|' | '^' | '$' => PreviousToken::Nothing,
+            '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => PreviousToken::Nothing,
+
+            '\\' => item(if escape(&mut rest)?.is_some() { 1 } else { CLASS_SIZE }),
+            '[' => class(&mut rest).map(|()| item(CLASS_SIZE))?,
             '.' => item(CLASS_SIZE),
             _ => item(1),
         };
+
         if let PreviousToken::Item(once) = previous {
             cost.add(once);
         }
         is_start = false;
     }
-    match cost {
-        _ if !outer.is_empty() => Err(Invalid("a `(` is not closed")),
-        RegexCost { product, .. } if product > COUNT_MAX => Err(Dialect("RE2 repeats at most 1000 times")),
-        RegexCost { size, .. } if size > SIZE_MAX => Err(Dialect("it is too large for RE2")),
-        _ => Ok(()),
+
+    if !outer_costs.is_empty() {
+        return Err(Invalid("a `(` is not closed"));
     }
+    cost.check_limits()
 }
 
 /// Parses a repetition after `{`. Returns its largest bound (at least 1), or `None` if the brace is a literal.
@@ -117,25 +151,26 @@ fn count(rest: &mut RemainingChars<'_>) -> Result<Option<u64>, SigmaRegexError> 
     }
 }
 
-/// After `(`: whether it opens a group, or else sets flags for the whole expression.
-fn opens_group(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>) -> Result<bool, SigmaRegexError> {
+/// Parses what follows `(`, and accepts only the forms that both RE2 and Python know.
+fn opens_group(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>) -> Result<Parenthesis, SigmaRegexError> {
     if rest.next_if_eq(&'?').is_none() {
-        return Ok(true);
+        return Ok(Parenthesis::Group);
     }
+
+    // In `(?i-s:`, the flags before the hyphen are turned on, and those after it off.
     let flags: String = std::iter::from_fn(|| rest.next_if(|c| "aimsuxU-".contains(*c))).collect();
     let (on, off) = flags.split_once('-').unwrap_or((&flags, ""));
     let are_common = !flags.ends_with('-')
         && on.chars().chain(off.chars()).all(|flag| "ims".contains(flag))
         && !"ims".chars().any(|flag| on.contains(flag) && off.contains(flag));
+
     match (rest.next(), flags.is_empty()) {
-        (Some(':'), _) if are_common => Ok(true),
-        (Some(')'), false) if are_common && off.is_empty() => Ok(false),
+        (Some(':'), _) if are_common => Ok(Parenthesis::Group),
+        (Some(')'), false) if are_common && off.is_empty() => Ok(Parenthesis::Flags),
         (Some(':' | ')'), false) => Err(Dialect("only the flags `i`, `m` and `s` can be set")),
         (Some('P'), true) if rest.next_if_eq(&'<').is_some() => {
-            let name: String =
-                std::iter::from_fn(|| rest.next_if(|c| c.is_ascii_alphanumeric() || *c == '_')).collect();
-            let is_name = name.starts_with(|first: char| !first.is_ascii_digit()) && rest.next() == Some('>');
-            if is_name && names.insert(name) { Ok(true) } else { Err(Dialect("a group's name is invalid or in use")) }
+            parse_group_name(rest, names)?;
+            Ok(Parenthesis::Group)
         }
         (Some('<'), true) if rest.peek().is_none_or(|next| !"=!".contains(*next)) => {
             Err(Dialect("a named group is `(?P<name>`"))
@@ -146,25 +181,30 @@ fn opens_group(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>) -> R
     }
 }
 
-/// After `\`: the code of its character, or `None` for a class such as `\d`.
+/// Parses `name>`, and adds the name to those in use.
+fn parse_group_name(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>) -> Result<(), SigmaRegexError> {
+    let name: String = std::iter::from_fn(|| rest.next_if(|c| c.is_ascii_alphanumeric() || *c == '_')).collect();
+    let is_name = name.starts_with(|first: char| !first.is_ascii_digit()) && rest.next() == Some('>');
+    if is_name && names.insert(name) { Ok(()) } else { Err(Dialect("a group's name is invalid or in use")) }
+}
+
+/// Parses an escape after its `\`. Returns the code of its character, or `None` for a class such as `\d`.
 fn escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
     let code = match rest.next().ok_or(Invalid("it ends with `\\`"))? {
         'd' | 'D' | 's' | 'S' | 'w' | 'W' => return Ok(None),
-        'x' if rest.peek() != Some(&'{') => (0..2)
-            .try_fold(0, |code, _| Some(code * 16 + rest.next()?.to_digit(16)?))
-            .ok_or(Invalid("incomplete escape; write `\\\\` for a backslash"))?,
-        first @ '0'..='9' => {
-            let further = std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(2);
-            let digits: String = std::iter::once(first).chain(further).collect();
-            let octal = u8::from_str_radix(&digits, 8).ok().filter(|_| first == '0' || digits.len() == 3);
-            octal.map(u32::from).ok_or(Dialect("RE2 has no backreference"))?
+        'x' if rest.peek() != Some(&'{') => {
+            parse_hex_byte(rest).ok_or(Invalid("incomplete escape; write `\\\\` for a backslash"))?
         }
+        first @ '0'..='9' => parse_octal_byte(first, rest).ok_or(Dialect("RE2 has no backreference"))?,
+
+        // ASCII control characters.
         'a' => 7,
         't' => 9,
         'n' => 10,
         'v' => 11,
         'f' => 12,
         'r' => 13,
+
         'p' | 'P' if rest.peek().is_some_and(|next| "{CLMNPSZ".contains(*next)) => {
             return Err(Dialect("Python has no Unicode class"));
         }
@@ -174,6 +214,22 @@ fn escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError>
         other => u32::from(other),
     };
     Ok(Some(code))
+}
+
+fn parse_hex_byte(rest: &mut RemainingChars<'_>) -> Option<u32> {
+    let high = rest.next()?.to_digit(16)?;
+    let low = rest.next()?.to_digit(16)?;
+    Some(high * 16 + low)
+}
+
+/// An octal escape begins with zero or has three digits. Any other number is a backreference.
+fn parse_octal_byte(first: char, rest: &mut RemainingChars<'_>) -> Option<u32> {
+    let further = std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(2);
+    let digits: String = std::iter::once(first).chain(further).collect();
+    if first != '0' && digits.len() != 3 {
+        return None;
+    }
+    u8::from_str_radix(&digits, 8).ok().map(u32::from)
 }
 
 /// Parses a character class after `[`.

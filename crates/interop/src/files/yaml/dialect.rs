@@ -12,8 +12,12 @@ pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<Str
         let end = at + rest.find([']', '}'])?;
         // A comment would swallow the next line.
         let line = before.get(..start)?.rfind('\n').unwrap_or(0);
-        Some(start..end).filter(|_| source.get(line..end).is_some_and(|lines| !lines.contains('#')))?
+        if source.get(line..end)?.contains('#') {
+            return None;
+        }
+        start..end
     };
+
     let mut joined = source.to_owned();
     joined.replace_range(range.clone(), &source.get(range)?.replace("\\\n", "  ").replace(['\r', '\n'], " "));
     Some(joined).filter(|joined| joined != source)

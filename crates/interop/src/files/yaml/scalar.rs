@@ -34,6 +34,7 @@ pub(in crate::files) enum ScalarType {
 /// Returns `None` for null. Fails if the scalar looks like a number or date that Python cannot construct.
 pub(super) fn type_of(text: &str) -> Result<Option<ScalarType>, &'static str> {
     let may_be_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
+
     Ok(Some(match text {
         "" | "~" | "null" | "Null" | "NULL" => return Ok(None),
         "=" => return Err("`=` needs quotes"),
@@ -63,7 +64,11 @@ pub(super) fn is_finite(number: &str) -> bool {
 /// `None` if a text does not have the form of a date.
 fn is_real_time(text: &str) -> Option<bool> {
     // Without a time, month and day have two digits.
-    let groups = TIMESTAMP.as_ref()?.captures(text).filter(|_| text.len() >= 10)?;
+    if text.len() < 10 {
+        return None;
+    }
+
+    let groups = TIMESTAMP.as_ref()?.captures(text)?;
     let number = |group: usize| groups.get(group).and_then(|it| it.as_str().parse::<i8>().ok()).unwrap_or(0);
     let year = groups.get(1)?.as_str().parse::<i16>().ok()?;
     let time = jiff::civil::DateTime::new(year, number(2), number(3), number(4), number(5), number(6), 0);

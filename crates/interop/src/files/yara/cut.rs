@@ -25,14 +25,19 @@ pub(super) struct ItemExtent<'t> {
     pub(super) is_closed: bool,
 }
 
+/// Finds the extent of the next rule or directive from the offset `at`, without parsing it.
 pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
     let mut code = tokens(text, at).filter(Token::is_code);
     let first = code.clone().next()?;
     let mut extent = ItemExtent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
+
+    // A directive is a keyword and one string.
     if ["import", "include"].contains(&first.text) {
         let end = code.nth(1).unwrap_or(first).range().end;
         return Some(ItemExtent { code: first.start..end, is_directive: true, ..extent });
     }
+
+    // A rule ends at its closing brace. If that is missing, it ends where the next rule begins.
     let mut depth = 0usize;
     let mut has_begun = false;
     while let Some(token) = code.next() {
@@ -45,9 +50,11 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
             "}" => depth -= 1,
             _ => {}
         }
+
         // `private` and `global` may be modifiers of the next rule.
         if !["private", "global"].contains(&token.text) {
-            (extent.code.end, has_begun) = (token.range().end, true);
+            extent.code.end = token.range().end;
+            has_begun = true;
         }
     }
     Some(ItemExtent { is_closed: false, ..extent })
@@ -81,6 +88,7 @@ pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleError> 
     let mut outer = Vec::<BracketLevel>::new();
     let mut level = BracketLevel::default();
     let mut previous = None::<&Token<'_>>;
+
     for token in condition {
         let refuse = |cause: String| Err(RuleError::new(token.start, cause, "split the rule"));
         match token.text {
@@ -95,16 +103,20 @@ pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleError> 
                 }
             }
             ")" | "]" => {
+                // The closed bracket becomes an operand of the level around it.
                 let depth = level.depth() + 1;
                 level = outer.pop().unwrap_or(level);
                 level.inner = level.inner.max(depth);
             }
-            // After an operator, the parser treats `and` and `or` as names.
+            // These begin a new operand. Directly after an operator, the parser treats `and` and `or` as names instead.
             "and" | "or" | "," if token.text == "," || previous.is_some_and(ends_operand) => {
                 level = BracketLevel { is_range: level.is_range, deepest: level.depth(), ..BracketLevel::default() };
             }
-            _ => level.operators += usize::from(!ends_operand(token) && ![".", "}"].contains(&token.text)),
+            "." | "}" => {}
+            _ if ends_operand(token) => {}
+            _ => level.operators += 1,
         }
+
         if level.depth() > CHAIN_MAX {
             return refuse(format!("the condition has more than {CHAIN_MAX} operators in a row"));
         }

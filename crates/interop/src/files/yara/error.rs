@@ -2,6 +2,9 @@
 
 use crate::files::part::RuleError;
 
+/// The hint for a rule that is invalid in every scanner.
+pub(super) const CORRECT: &str = "correct the rule there; `yr check FILE` says more";
+
 pub(super) fn refusal(at: usize, cause: impl Into<String>) -> RuleError {
     RuleError::new(at, cause, "correct it until both `yara` and `yr check` accept it")
 }

@@ -60,21 +60,30 @@ impl CompiledSize {
             Node::Repetition { node, kind: RepetitionKind::ZeroOrMore | RepetitionKind::OneOrMore, .. } => {
                 Self::of(node).with_branch()
             }
-            Node::Repetition { node, kind, .. } => {
-                let (least, most) = bounds(kind);
-                let once = Self::of(node);
-                let expanded = once.expanded.saturating_mul(most.unwrap_or(least).max(1) as usize);
-                if matches!(**node, Node::Dot) {
-                    return Self { expanded, ..Self::of_item(5) };
-                }
-                // YARA emits the item up to three times: before, inside and after the loop.
-                let most = most.unwrap_or(COUNT_MAX);
-                let copies = [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1];
-                let all =
-                    copies.iter().filter(|is_written| **is_written).fold(Self::default(), |all, _| all.then(once));
-                Self { expanded, ..if most > least { all.with_branch() } else { all } }
+            Node::Repetition { node, kind, .. } => Self::from_counted_repetition(node, kind),
+        }
+    }
+
+    fn from_counted_repetition(node: &Node, kind: &RepetitionKind) -> Self {
+        let (least, most) = bounds(kind);
+        let once = Self::of(node);
+        let expanded = once.expanded.saturating_mul(most.unwrap_or(least).max(1) as usize);
+        if matches!(node, Node::Dot) {
+            return Self { expanded, ..Self::of_item(5) };
+        }
+
+        // YARA emits the item up to three times: before, inside and after the loop.
+        let most = most.unwrap_or(COUNT_MAX);
+        let mut total = Self::default();
+        for is_emitted in [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1] {
+            if is_emitted {
+                total = total.then(once);
             }
         }
+        if most > least {
+            total = total.with_branch();
+        }
+        Self { expanded, ..total }
     }
 
     pub(super) fn check(self, at: usize) -> Result<(), RuleError> {
@@ -91,31 +100,47 @@ pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleError> {
     let at = regex.span.start;
     let literal = source.get(regex.span.clone()).unwrap_or_default();
     let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
-    let refused = |offset: usize, cause: String| {
-        refusal(at + 1 + offset, format!("YARA-X refuses the regular expression: {cause}"))
-    };
-    let parsed = ParserBuilder::new().empty_min_range(true).build().parse(pattern);
-    let parsed = parsed.map_err(|error| refused(error.span().start.offset, error.kind().to_string()))?;
-    let translated = TranslatorBuilder::new().unicode(false).utf8(false).build().translate(pattern, &parsed);
-    translated.map_err(|error| refused(error.span().start.offset, error.kind().to_string()))?;
-    let is_brace = |node: &Node| matches!(node, Node::Literal(it) if it.byte == b'{' && it.span.len() == 1);
-    ensure(!any(&regex.ast, &is_brace), at, "a literal `{` needs a backslash")?;
-    let begins_empty = |node: &Node| match node {
-        Node::Group(inner) => matches!(**inner, Node::Empty),
-        Node::Alternation(nodes) => matches!(nodes.first(), Some(Node::Empty)),
-        _ => false,
-    };
+    check_yara_x_syntax(pattern, at + 1)?;
+
+    ensure(!any(&regex.ast, &is_unescaped_brace), at, "a literal `{` needs a backslash")?;
     ensure(!any(&regex.ast, &begins_empty), at, "YARA rejects an empty group or an empty first alternative")?;
-    let is_large = |node: &Node| match node {
-        Node::Repetition { kind, .. } => bounds(kind).1.unwrap_or(bounds(kind).0) > COUNT_MAX,
-        _ => false,
-    };
-    if any(&regex.ast, &is_large) {
+    if any(&regex.ast, &has_excessive_count) {
         return Err(refusal(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }
+
     let has_open_start = regex.dot_all && start(&regex.ast) == PatternStart::AnyLength;
     ensure(!has_open_start, at, "YARA-X rejects an expression that begins with any number of any bytes")?;
     CompiledSize::of(&regex.ast).check(at)
+}
+
+/// Parses a pattern with the library that YARA-X uses. `start` is its offset in the rule.
+fn check_yara_x_syntax(pattern: &str, start: usize) -> Result<(), RuleError> {
+    let syntax_error = |offset: usize, cause: String| {
+        refusal(start + offset, format!("YARA-X refuses the regular expression: {cause}"))
+    };
+    let parsed = ParserBuilder::new().empty_min_range(true).build().parse(pattern);
+    let tree = parsed.map_err(|error| syntax_error(error.span().start.offset, error.kind().to_string()))?;
+    let translated = TranslatorBuilder::new().unicode(false).utf8(false).build().translate(pattern, &tree);
+    translated.map_err(|error| syntax_error(error.span().start.offset, error.kind().to_string()))?;
+    Ok(())
+}
+
+fn is_unescaped_brace(node: &Node) -> bool {
+    matches!(node, Node::Literal(literal) if literal.byte == b'{' && literal.span.len() == 1)
+}
+
+fn begins_empty(node: &Node) -> bool {
+    match node {
+        Node::Group(inner) => matches!(**inner, Node::Empty),
+        Node::Alternation(nodes) => matches!(nodes.first(), Some(Node::Empty)),
+        _ => false,
+    }
+}
+
+fn has_excessive_count(node: &Node) -> bool {
+    let Node::Repetition { kind, .. } = node else { return false };
+    let (least, most) = bounds(kind);
+    most.unwrap_or(least) > COUNT_MAX
 }
 
 /// Checks an expression among the strings of a rule.

@@ -106,6 +106,7 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
         E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {
             Some((&**operand, None))
         }
+
         E::Add(left, right)
         | E::Sub(left, right)
         | E::Mul(left, right)
@@ -123,6 +124,7 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
         | E::Contains { haystack: left, needle: right, .. }
         | E::StartsWith { expr: left, prefix: right, .. }
         | E::EndsWith { expr: left, suffix: right, .. } => Some((&**left, Some(&**right))),
+
         _ => None,
     }
 }
@@ -133,6 +135,7 @@ fn result(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Optio
     let are_texts = left.is_text() && right.is_text();
     let has = |wanted: &YaraType| left == wanted || right == wanted;
     let is_whole = |it: &YaraType| matches!(it, YaraType::Integer(_) | YaraType::Flag | YaraType::Unknown);
+
     let is_test = match operator {
         E::Not(_) | E::Defined(_) => is_truth(left),
         E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
@@ -157,6 +160,7 @@ fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Res
         (_, Some(left), Some(right)) => (left, right),
         _ => return Ok(None),
     };
+
     let bits = u32::try_from(right).unwrap_or(u32::MAX);
     let value = match operator {
         E::Neg(_) => left.checked_neg(),
@@ -170,6 +174,8 @@ fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Res
         E::BitwiseAnd(..) => Some(left & right),
         E::BitwiseOr(..) => Some(left | right),
         E::BitwiseXor(..) => Some(left ^ right),
+
+        // Only the bitwise `~` is left.
         _ => Some(!left),
     };
     value.map(Some).ok_or("integer overflow")
@@ -192,10 +198,12 @@ impl TypeChecker<'_> {
             chain.push((first, right));
             first = left;
         }
+
         self.depth += chain.len();
         if self.depth > DEPTH_MAX {
             return Err(refusal(first.span.start, format!("more than {DEPTH_MAX} operators apply to one operand")));
         }
+
         let mut left = self.operand(first)?;
         for (operator, right) in chain.into_iter().rev() {
             let right = right.map(|right| self.expression(right)).transpose()?;
@@ -223,6 +231,7 @@ impl TypeChecker<'_> {
         }
     }
 
+    /// Checks an expression that is not a unary or binary operation, and returns its type.
     fn operand(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
         let at = expression.span.start;
         match &expression.expr {
@@ -247,9 +256,12 @@ impl TypeChecker<'_> {
         }
     }
 
+    /// Checks an expression whose result is a boolean: `and`, `or`, a string match, a quantifier or a loop.
     fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
         match test {
             E::And(operands) | E::Or(operands) => operands.iter().try_for_each(|operand| self.truth(operand)),
+
+            // `$a`, `$a at 100` and `$a in (0..100)`.
             E::Variable(name) => self.string(at, name),
             E::VariableAt { variable_name, offset, .. } => {
                 self.string(at, variable_name)?;
@@ -259,6 +271,8 @@ impl TypeChecker<'_> {
                 self.string(at, variable_name)?;
                 self.range(from, to)
             }
+
+            // The same for a set, as in `2 of ($a*)`, and for a set of rules.
             E::For { selection, set, body: None } => self.strings(selection, set, true),
             E::ForIn { selection, set, from, to } => {
                 self.strings(selection, set, false)?;
@@ -268,37 +282,58 @@ impl TypeChecker<'_> {
                 self.strings(selection, set, false)?;
                 self.integer(offset, 0).map(drop)
             }
+            E::ForRules { selection, set } => {
+                self.quantity(selection, true)?;
+                for rule in &set.elements {
+                    let is_rule = (self.resolve)(rule.span.start, "") == Some(YaraType::Rule);
+                    ensure(is_rule, rule.span.start, "`of` names no earlier rule of the file")?;
+                }
+                Ok(())
+            }
+
+            // Loops with a body.
             E::For { selection, set, body: Some(body) } => {
                 self.strings(selection, set, false)?;
-                ensure(!self.has_string, at, "a loop over strings is inside another")?;
-                self.has_string = true;
-                self.body(body)?;
-                self.has_string = false;
-                Ok(())
+                self.check_string_loop(at, body)
             }
             E::ForIdentifiers { selection, identifiers, iterator, body, .. } => {
                 self.quantity(selection, false)?;
-                let types = self.items(iterator)?;
-                let outer = self.locals.len();
-                ensure(types.len() == identifiers.len(), at, "the loop has the wrong number of variables")?;
-                for (name, found) in identifiers.iter().zip(types) {
-                    let is_free = !words::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
-                    ensure(is_free, at, "the loop's variable is a keyword, or is in use")?;
-                    self.locals.push((name.clone(), found));
-                }
-                self.body(body)?;
-                self.locals.truncate(outer);
-                Ok(())
-            }
-            E::ForRules { selection, set } => {
-                self.quantity(selection, true)?;
-                set.elements.iter().try_for_each(|rule| {
-                    let is_rule = (self.resolve)(rule.span.start, "") == Some(YaraType::Rule);
-                    ensure(is_rule, rule.span.start, "`of` names no earlier rule of the file")
-                })
+                self.check_variable_loop(at, identifiers, iterator, body)
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks the body of a loop over strings, in which a bare `$` is the current string.
+    fn check_string_loop(&mut self, at: usize, body: &Expression) -> Result<(), RuleError> {
+        ensure(!self.has_string, at, "a loop over strings is inside another")?;
+        self.has_string = true;
+        self.body(body)?;
+        self.has_string = false;
+        Ok(())
+    }
+
+    /// Checks the body of `for … in`, with the loop's variables in scope.
+    fn check_variable_loop(
+        &mut self,
+        at: usize,
+        variables: &[String],
+        iterator: &ForIterator,
+        body: &Expression,
+    ) -> Result<(), RuleError> {
+        let types = self.items(iterator)?;
+        ensure(types.len() == variables.len(), at, "the loop has the wrong number of variables")?;
+
+        let outer_locals = self.locals.len();
+        for (name, variable_type) in variables.iter().zip(types) {
+            let is_free = !words::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
+            ensure(is_free, at, "the loop's variable is a keyword, or is in use")?;
+            self.locals.push((name.clone(), variable_type));
+        }
+
+        self.body(body)?;
+        self.locals.truncate(outer_locals);
+        Ok(())
     }
 
     fn truth(&mut self, expression: &Expression) -> Result<(), RuleError> {
@@ -356,6 +391,8 @@ impl TypeChecker<'_> {
     fn items(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
         match iterator {
             ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![YaraType::Integer(None)]),
+
+            // The items of a list must all be integers, or all be strings.
             ForIterator::List(items) => {
                 let mut common = YaraType::Unknown;
                 for item in items {
@@ -368,6 +405,8 @@ impl TypeChecker<'_> {
                 }
                 Ok(vec![common])
             }
+
+            // A module's array (`[]`) gives one variable. Its dictionary (`{}`) gives a key and a value.
             ForIterator::Identifier(identifier) => match self.identifier(identifier)? {
                 YaraType::Member(path) if modules::exists(&format!("{path}[]")) => {
                     Ok(vec![YaraType::of_member(path + "[]")])
@@ -388,38 +427,45 @@ impl TypeChecker<'_> {
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
         let local = self.locals.iter().find(|(known, _)| *known == identifier.name).map(|(_, found)| found.clone());
-        let found = local.or_else(|| (self.resolve)(at, name)).filter(|_| !words::is_keyword(name));
+        let found = if words::is_keyword(name) { None } else { local.or_else(|| (self.resolve)(at, name)) };
         let mut found = found.ok_or_else(|| refusal(at, format!("`{}` is not defined here", printable(name))))?;
+
         for operation in &identifier.operations {
             found = self.step(found, &operation.op, operation.span.start)?;
         }
         Ok(found)
     }
 
-    /// The type of a field, an element or a call.
+    /// Returns the type of `owner.field`, `owner[index]` or `owner(arguments)`. An owner of unknown type allows all
+    /// three.
     fn step(&mut self, owner: YaraType, operation: &IdentifierOperationType, at: usize) -> Result<YaraType, RuleError> {
         use IdentifierOperationType::{FunctionCall, Subfield, Subscript};
-        let has = |path: &str, rest: &str| modules::exists(&format!("{path}{rest}"));
+        let has_member = |path: &str, rest: &str| modules::exists(&format!("{path}{rest}"));
+
         match (operation, owner) {
             (Subfield(_), YaraType::Unknown) => Ok(YaraType::Unknown),
-            (Subfield(name), YaraType::Member(path)) if has(&path, &format!(".{name}")) => {
+            (Subfield(name), YaraType::Member(path)) if has_member(&path, &format!(".{name}")) => {
                 Ok(YaraType::of_member(format!("{path}.{name}")))
             }
             (Subfield(name), other) => {
                 let cause = format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), printable(name));
                 Err(refusal(at, cause))
             }
+
+            // In the paths of a module's members, `[]` marks an array and `{}` a dictionary.
             (Subscript(index), YaraType::Unknown) => self.truth(index).map(|()| YaraType::Unknown),
-            (Subscript(index), YaraType::Member(path)) if has(&path, "[]") => {
+            (Subscript(index), YaraType::Member(path)) if has_member(&path, "[]") => {
                 self.integer(index, 0).map(|_| YaraType::of_member(path + "[]"))
             }
-            (Subscript(key), YaraType::Member(path)) if has(&path, "{}") => match self.expression(key)? {
+            (Subscript(key), YaraType::Member(path)) if has_member(&path, "{}") => match self.expression(key)? {
                 YaraType::Text | YaraType::Unknown => Ok(YaraType::of_member(path + "{}")),
                 other => Err(mismatch(key, "a string", &other)),
             },
             (Subscript(_), other) => Err(refusal(at, format!("{} has no elements", other.describe()))),
+
             (FunctionCall(arguments), owner) => {
-                let types = arguments.iter().map(|it| self.expression(it)).collect::<Result<Vec<_>, _>>()?;
+                let types =
+                    arguments.iter().map(|argument| self.expression(argument)).collect::<Result<Vec<_>, _>>()?;
                 call(&owner, &types).ok_or_else(|| {
                     refusal(at, format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()))
                 })

@@ -24,13 +24,15 @@ pub(super) fn is_keyword(word: &str) -> bool {
     OPERATORS.split(' ').chain(OTHER_KEYWORDS.split(' ')).any(|keyword| keyword == word)
 }
 
-/// `code` are the tokens of the rule, which begins at `start`.
+/// Checks the names and literals of a rule. `code` has its tokens, and it begins at `start`.
 pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
     let mut modifiers = code.iter().take_while(|token| token.text != "rule").map(|token| token.text);
     let mut seen = BTreeSet::new();
     ensure(modifiers.all(|modifier| seen.insert(modifier)), 0, "`private` or `global` appears twice")?;
+
     let mut tags = BTreeSet::new();
     ensure(rule.tags.iter().all(|tag| tags.insert(&tag.tag)), rule.name_span.end, "a tag appears twice")?;
+
     let fields = rule.metadatas.iter().map(|field| &field.name);
     for name in std::iter::once(&rule.name).chain(tags).chain(fields) {
         if is_keyword(name) || name.len() > NAME_BYTES_MAX {
@@ -38,15 +40,22 @@ pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(),
             return Err(refusal(rule.name_span.start, cause));
         }
     }
+
+    check_literals(code, start)
+}
+
+fn check_literals(code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
     for (position, token) in code.iter().enumerate().filter(|(_, token)| token.kind == YaraTokenKind::Literal) {
         let at = token.start - start;
         let is_regex = token.text.starts_with('/');
         if length(token.text, is_regex) > LITERAL_BYTES_MAX {
             return Err(refusal(at, format!("YARA reads at most {LITERAL_BYTES_MAX} bytes of a string or expression")));
         }
+
         let next =
             code.get(position + 1).filter(|next| next.kind == YaraTokenKind::Word && next.start == token.range().end);
         ensure(!is_regex || next.is_none(), at, "a regular expression needs a space after it")?;
+
         let before = code.get(position.wrapping_sub(2)..position).unwrap_or_default();
         let is_alphabet =
             matches!(before, [word, bracket] if ["base64", "base64wide"].contains(&word.text) && bracket.text == "(");
