@@ -84,6 +84,14 @@ pub struct ImportedDocument<'f> {
 /// An imported document and, for a list, a report on how each column and line was read.
 pub type DocumentWithLayout<'f> = (ImportedDocument<'f>, Option<ListLayout>);
 
+/// A file whose format has been decided.
+enum DetectedFile<'f> {
+    /// A list, or a signed file that was already wrapped. Nothing is left to do.
+    Imported(DocumentWithLayout<'f>),
+    /// A file that its format has yet to wrap.
+    Unwrapped(&'f (dyn Format + Send + Sync), Vec<u8>),
+}
+
 impl<'f> ImportedDocument<'f> {
     fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
         Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
@@ -149,75 +157,116 @@ impl Formats {
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
+
         let file_name = about.file_name.unwrap_or_default();
         let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
-        let is_list = about.format.is_some_and(|name| name.eq_ignore_ascii_case(LIST));
-        let (format, text) = match about.format {
-            Some(_) if is_list && list::is_container(&file) => return of_list(list::read(&file, options)?),
-            Some(_) if is_list => return of_list(list::read(&decode(file, bytes_max)?, options)?),
-            Some(_) if feed.is_some() => return Err(IntakeError::new("a feed must be a list", "leave out `--format`")),
-            None if list::is_container(&file) => return as_list(&file, options, true),
-            Some(name) => {
-                let format = self.named(name).ok_or_else(|| self.unknown(name))?;
-                let is_signed_file = format.media_type() == FileKind::File.media_type();
-                (format, if is_signed_file { file } else { decode(file, bytes_max)? })
-            }
-            None => {
-                refuse_known_binaries(&file)?;
-                let text = decode(file, bytes_max)?;
-                if list::is_container(&text) {
-                    return as_list(&text, options, true);
-                }
-                self.refuse_prefixed_json(&text)?;
-                // A document of any format can carry the fields of a record too.
-                if feed.is_some()
-                    && (self.recognise(&text).is_some() || (is_markup(&text) && !list::has_records(&text)))
-                {
-                    let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
-                    return Err(IntakeError::new(cause, "check that the download is not an error page"));
-                }
-                // A vendor's README can quote rules beside its indicators.
-                match self.recognise(&text).filter(|_| !is_markdown(&text)) {
-                    Some(format) if format.media_type() == FileKind::File.media_type() => {
-                        return Ok((ImportedDocument::of(format, text), None));
-                    }
-                    Some(format) => (format, text),
-                    None if list::has_records(&text) => return of_list(list::read(&text, options)?),
-                    None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
-                    None => {
-                        // Report a damaged rule file's error instead of importing its hashes as a list.
-                        let rules =
-                            intended_kind(&text, about.file_name).filter(|_| feed.is_none() && !is_markdown(&text));
-                        match as_list(&text, options, rules.is_none()) {
-                            Err(error) => (rules.and_then(|it| self.named(it.name())).ok_or(error)?, text),
-                            list => return list,
-                        }
-                    }
-                }
-            }
+        let detected = match about.format {
+            Some(name) => self.decode_as_format(name, file, options, bytes_max)?,
+            None => self.detect_format(file, options, bytes_max)?,
         };
-        if !columns.is_empty() {
-            let cause = format!("a document of the format `{}` has no columns", format.name());
-            return Err(IntakeError::new(cause, "leave out `--column`"));
-        }
-        if list.encoding.is_some() {
-            let cause = format!("`--encoding` is for lists, not for the format `{}`", format.name());
-            return Err(IntakeError::new(cause, "leave out `--encoding`"));
-        }
-        if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
-            && let Some(legacy) = LegacyText::of(&text)
-            && let Some(sign) = list::sign_in_other_code_page(&legacy, CodePage::western())
-        {
-            return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
-        }
-        let is_signed_file = format.media_type() == FileKind::File.media_type() && text.len() <= FILE_BYTES_MAX;
-        let list_text = is_signed_file.then(|| extract::read(&text).text());
-        match format.wrap(text, title)? {
-            (_, false) if about.title.is_some() => {
-                let cause = format!("a document of the format `{}` has its own title", format.name());
-                Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"))
+
+        match detected {
+            DetectedFile::Imported(imported) => Ok(imported),
+            DetectedFile::Unwrapped(format, text) => {
+                refuse_list_options(format, list)?;
+                refuse_ambiguous_rule_encoding(format, &text)?;
+                Ok((wrap_document(format, text, title, about)?, None))
             }
-            (document, _) => Ok((ImportedDocument { list_text, ..ImportedDocument::of(format, document) }, None)),
+        }
+    }
+
+    /// Decodes a file whose format the publisher has named.
+    fn decode_as_format(
+        &self,
+        name: &str,
+        file: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+        bytes_max: usize,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        if name.eq_ignore_ascii_case(LIST) {
+            let content = if list::is_container(&file) { file } else { decode(file, bytes_max)? };
+            return of_list(list::read(&content, options)?).map(DetectedFile::Imported);
+        }
+        if options.feed.is_some() {
+            return Err(IntakeError::new("a feed must be a list", "leave out `--format`"));
+        }
+
+        // A signed file is shared byte for byte, so it is not decoded.
+        let format = self.named(name).ok_or_else(|| self.unknown(name))?;
+        let is_signed_file = format.media_type() == FileKind::File.media_type();
+        let content = if is_signed_file { file } else { decode(file, bytes_max)? };
+        Ok(DetectedFile::Unwrapped(format, content))
+    }
+
+    /// Decodes a file, and recognises its format by its content.
+    fn detect_format(
+        &self,
+        file: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+        bytes_max: usize,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        // Archives, office documents, PDF and mail are read as lists, also when they come out of gzip.
+        if list::is_container(&file) {
+            return as_list(&file, options, true).map(DetectedFile::Imported);
+        }
+        refuse_known_binaries(&file)?;
+        let text = decode(file, bytes_max)?;
+        if list::is_container(&text) {
+            return as_list(&text, options, true).map(DetectedFile::Imported);
+        }
+
+        self.refuse_prefixed_json(&text)?;
+        if options.feed.is_some() {
+            self.refuse_document_as_feed(&text)?;
+        }
+
+        // A vendor's README can quote rules beside its indicators, so Markdown is never taken for a rule file.
+        if let Some(format) = self.recognise(&text)
+            && !is_markdown(&text)
+        {
+            if format.media_type() == FileKind::File.media_type() {
+                return Ok(DetectedFile::Imported((ImportedDocument::of(format, text), None)));
+            }
+            return Ok(DetectedFile::Unwrapped(format, text));
+        }
+
+        if list::has_records(&text) {
+            of_list(list::read(&text, options)?).map(DetectedFile::Imported)
+        } else if is_markup(&text) {
+            Ok(DetectedFile::Unwrapped(&MispFormat, self.as_misp(text)?))
+        } else {
+            self.detect_list_or_rules(text, options)
+        }
+    }
+
+    fn refuse_document_as_feed(&self, text: &[u8]) -> Result<(), IntakeError> {
+        // A document of any format can carry the fields of a record too.
+        if self.recognise(text).is_some() || (is_markup(text) && !list::has_records(text)) {
+            let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
+            return Err(IntakeError::new(cause, "check that the download is not an error page"));
+        }
+        Ok(())
+    }
+
+    /// Reads unrecognised text as a list. A damaged rule file goes to its format instead, which reports its error.
+    fn detect_list_or_rules(
+        &self,
+        text: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        let rule_kind = match intended_kind(&text, Some(options.file_name)) {
+            Some(kind) if options.feed.is_none() && !is_markdown(&text) => Some(kind),
+            _ => None,
+        };
+
+        // The hashes in a damaged rule file must not make it pass as a report.
+        let may_be_report = rule_kind.is_none();
+        match as_list(&text, options, may_be_report) {
+            Ok(imported) => Ok(DetectedFile::Imported(imported)),
+            Err(error) => {
+                let format = rule_kind.and_then(|kind| self.named(kind.name())).ok_or(error)?;
+                Ok(DetectedFile::Unwrapped(format, text))
+            }
         }
     }
 
@@ -238,9 +287,15 @@ impl Formats {
         let before = lines.take_while(|line| !matches!(line.trim_ascii_start().first(), Some(b'{' | b'[')));
         let (prefix, rest) = text.split_at(before.map(<[u8]>::len).sum());
         let is_prefixed = !prefix.trim_ascii().is_empty() && FileSample::of(rest).object().is_some();
-        let name =
-            || self.recognise(rest).map(|format| format.name()).or_else(|| list::has_records(rest).then_some("n6"));
-        let Some(name) = is_prefixed.then(name).flatten() else { return Ok(()) };
+        if !is_prefixed {
+            return Ok(());
+        }
+
+        let name = match self.recognise(rest) {
+            Some(format) => format.name(),
+            None if list::has_records(rest) => "n6",
+            None => return Ok(()),
+        };
         let cause = format!("unexpected text before a JSON document of the format `{name}`");
         Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
     }
@@ -266,7 +321,50 @@ impl Formats {
     }
 }
 
-/// Text is a list if at least half of its lines are indicators, or if it is evidently a report that has some.
+fn refuse_list_options(format: &dyn Format, list: &ListOptions) -> Result<(), IntakeError> {
+    if !list.columns.is_empty() {
+        let cause = format!("a document of the format `{}` has no columns", format.name());
+        return Err(IntakeError::new(cause, "leave out `--column`"));
+    }
+    if list.encoding.is_some() {
+        let cause = format!("`--encoding` is for lists, not for the format `{}`", format.name());
+        return Err(IntakeError::new(cause, "leave out `--encoding`"));
+    }
+    Ok(())
+}
+
+/// Rules that are not UTF-8 are read as Windows-1252. Refuses them if another code page would reveal a restriction.
+fn refuse_ambiguous_rule_encoding(format: &dyn Format, text: &[u8]) -> Result<(), IntakeError> {
+    if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
+        && let Some(legacy) = LegacyText::of(text)
+        && let Some(sign) = list::sign_in_other_code_page(&legacy, CodePage::western())
+    {
+        return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
+    }
+    Ok(())
+}
+
+fn wrap_document<'f>(
+    format: &'f (dyn Format + Send + Sync),
+    text: Vec<u8>,
+    title: &str,
+    about: FileImportOptions<'_>,
+) -> Result<ImportedDocument<'f>, IntakeError> {
+    let is_signed_file = format.media_type() == FileKind::File.media_type() && text.len() <= FILE_BYTES_MAX;
+    let list_text = if is_signed_file { Some(extract::read(&text).text()) } else { None };
+
+    let (document, is_wrapped) = format.wrap(text, title)?;
+    if !is_wrapped && about.title.is_some() {
+        let cause = format!("a document of the format `{}` has its own title", format.name());
+        return Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"));
+    }
+    Ok(ImportedDocument { list_text, ..ImportedDocument::of(format, document) })
+}
+
+/// Imports a file as a list of indicators.
+///
+/// Text counts as a list if at least half of its lines are indicators, or if it is evidently a report that has
+/// some.
 fn as_list(
     text: &[u8],
     options: list::ListReadOptions<'_>,
@@ -276,6 +374,7 @@ fn as_list(
     if text.contains(&0) && !list::is_container(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
+
     let list = list::read(text, options)?;
     let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
     let found = list.understood;
@@ -284,11 +383,13 @@ fn as_list(
         Some(_) => (1..=list.other_lines).contains(&found),
         None => (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value),
     };
+
     if may_be_prose && is_prose {
         let all = list.understood + list.other_lines;
         let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
     }
+
     of_list(list)
 }
 
@@ -304,6 +405,7 @@ fn of_list(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeErro
         };
         return Err(IntakeError::new(cause, hint));
     }
+
     let ImportedList { event, notes, layout, text, .. } = list;
     let imported = ImportedDocument { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) };
     Ok((imported, Some(layout)))

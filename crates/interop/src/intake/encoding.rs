@@ -26,12 +26,12 @@ pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeErr
     if bytes.starts_with(GZIP) {
         bytes = gunzip(&bytes, bytes_max)?;
     }
-    let is_tar = matches!(bytes.get(TAR_SIGNATURE), Some(b"ustar\0" | b"ustar ")) && bytes.get(99) == Some(&0);
-    let archive = ARCHIVES.iter().find(|(signature, _)| bytes.starts_with(signature)).map(|(_, name)| *name);
-    if let Some(name) = archive.or(is_tar.then_some("tar")) {
+
+    if let Some(name) = detect_archive(&bytes) {
         let hint = "unpack it and publish the files or their folder";
         return Err(IntakeError::new(format!("it is a {name} archive"), hint));
     }
+
     // JSON begins with an ASCII character, so a zero byte there indicates UTF-16 without a byte order mark.
     match bytes.as_slice() {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
@@ -41,10 +41,19 @@ pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeErr
         [0xfe, 0xff, ..] | [0, _, ..] => bytes = from_utf16(&bytes, u16::from_be_bytes, bytes_max)?,
         _ => {}
     }
+
     if bytes.starts_with(UTF8_MARK) {
         bytes.drain(..UTF8_MARK.len());
     }
     Ok(bytes)
+}
+
+fn detect_archive(bytes: &[u8]) -> Option<&'static str> {
+    if let Some((_, name)) = ARCHIVES.iter().find(|(signature, _)| bytes.starts_with(signature)) {
+        return Some(name);
+    }
+    let is_tar = matches!(bytes.get(TAR_SIGNATURE), Some(b"ustar\0" | b"ustar ")) && bytes.get(99) == Some(&0);
+    is_tar.then_some("tar")
 }
 
 fn gunzip(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, IntakeError> {

@@ -44,7 +44,8 @@ pub(super) fn stated(text: &str, hint: TypeHint) -> LeadingValues<'_> {
         TypeHint::Type(name) => takes_text(name),
         _ => values.entries.is_empty(),
     };
-    if let Some(entry) = is_whole_text.then(|| ListValue::of_text(text, hint)).flatten() {
+
+    if is_whole_text && let Some(entry) = ListValue::of_text(text, hint) {
         values = LeadingValues { entries: vec![entry], rest: "" };
     }
     values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
@@ -57,22 +58,28 @@ pub(super) fn leading(text: &str, hint: TypeHint) -> LeadingValues<'_> {
     if let Some(entry) = path(values.rest, hint) {
         return LeadingValues { entries: vec![entry], rest: "" };
     }
+
     while let Some((entries, rest)) = next(values.rest, hint) {
-        // A name after a hash, or a file name after any value, is a description and not a further indicator.
-        let describes = |first: &ListValue, entry: &ListValue| {
-            let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
-            is_name && first.is_for_detection()
-        };
-        if values.entries.first().zip(entries.first()).is_some_and(|(first, entry)| describes(first, entry)) {
+        if let Some(first) = values.entries.first()
+            && let Some(entry) = entries.first()
+            && is_description(first, entry)
+        {
             break;
         }
         if values.entries.len() >= VALUES_MAX {
             return LeadingValues { entries: Vec::new(), rest: text };
         }
+
         values.entries.extend(entries);
         values.rest = skip_separators(rest);
     }
     values
+}
+
+/// A name after a hash, or a file name after any value, is a description and not a further indicator.
+fn is_description(first: &ListValue, entry: &ListValue) -> bool {
+    let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
+    is_name && first.is_for_detection()
 }
 
 /// A registry key, or a path under a heading for files. Both can have spaces.
@@ -89,15 +96,18 @@ fn path(text: &str, hint: TypeHint) -> Option<ListValue> {
     }
 }
 
+/// Parses the value or address range at the start of a text, and returns it with the text after it.
 fn next(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)> {
+    // A range can take up to three words, as in `192.0.2.1 - 192.0.2.9`.
     let (word, after) = piece(text);
     let (second, after_second) = piece(after.trim_start());
     let (third, after_third) = piece(after_second.trim_start());
     if let Some((entries, taken)) = range::read(&[word, second, third], hint) {
         return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
     }
+
     let entry = ListValue::of(word, hint)?;
-    // A URL can have commas, and MISP writes a port as `|443`.
+    // The separator may be part of the value: a URL can have commas, and MISP writes a port as `|443`.
     if let Some(inside) = after.strip_prefix([',', ';', '|']) {
         let following = piece(inside).0;
         let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();

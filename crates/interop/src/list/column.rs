@@ -111,11 +111,14 @@ impl ColumnMeaning {
         if joined.is_empty() {
             return None;
         }
+
         if is_dotted_field(header) && !header.starts_with("extra.") {
             return Some(Self::of_intelmq(header));
         }
-        if words.len() > 1 && joined.ends_with("distribution") || joined == "distribution" || joined == "sharinggroupid"
-        {
+
+        // Columns that restrict sharing come first, so that no other meaning can hide them.
+        let ends_with_distribution = words.len() > 1 && joined.ends_with("distribution");
+        if ends_with_distribution || joined == "distribution" || joined == "sharinggroupid" {
             return Some(Self::Distribution);
         }
         match signs::field_kind(header) {
@@ -129,12 +132,22 @@ impl ColumnMeaning {
         if signs::names_victim(header) || is_recipient || hint::names_others_machines(&words) {
             return Some(Self::Victim);
         }
-        let known = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)).map(|(meaning, ..)| *meaning);
+
+        if let Some((meaning, ..)) = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)) {
+            return Some(*meaning);
+        }
+        Self::from_type_words(&words)
+    }
+
+    /// The meaning of a header that names a type of indicator.
+    fn from_type_words(words: &[String]) -> Option<Self> {
+        let hint = TypeHint::named(words)?;
+
         // Such columns only describe an indicator, or link to a ticket.
-        let describes = |hint: &TypeHint| matches!(hint, TypeHint::Name | TypeHint::Reference | TypeHint::Type("AS"));
-        let is_about_values = has_any(&words, "id status type size count country malware")
-            && TypeHint::topic(&words) == Some(TypeHint::Any);
-        known.or_else(|| TypeHint::named(&words).filter(|hint| !describes(hint) && !is_about_values).map(Self::Values))
+        let is_description = matches!(hint, TypeHint::Name | TypeHint::Reference | TypeHint::Type("AS"));
+        let is_about_values = has_any(words, "id status type size count country malware")
+            && TypeHint::topic(words) == Some(TypeHint::Any);
+        if is_description || is_about_values { None } else { Some(Self::Values(hint)) }
     }
 
     fn of_intelmq(field: &str) -> Self {
@@ -220,7 +233,8 @@ impl Column {
     }
 
     fn set(&mut self, meaning: ColumnMeaning, decided_by: &'static str) {
-        (self.meaning, self.decided_by) = (meaning, decided_by);
+        self.meaning = meaning;
+        self.decided_by = decided_by;
     }
 
     fn is_network(&self) -> bool {

@@ -38,12 +38,16 @@ pub(super) fn read(cell: &str) -> Option<Timestamp> {
 
 /// Like [`read`], but rejects bare numbers. Used when the text is not known to be a date.
 pub(super) fn recognise(text: &str) -> Option<Timestamp> {
-    text.parse::<f64>().is_err().then(|| read(text)).flatten()
+    if text.parse::<f64>().is_ok() { None } else { read(text) }
 }
 
 /// The date that a text begins with, after words such as `Last updated:`.
 pub(super) fn leading(text: &str) -> Option<Timestamp> {
-    let mut rest = Some(text).filter(|text| text.contains("20") || text.contains("19"))?;
+    if !text.contains("20") && !text.contains("19") {
+        return None;
+    }
+
+    let mut rest = text;
     for _ in 0..=INTRODUCTION_WORDS_MAX {
         rest = rest.trim_matches(|c: char| !c.is_alphanumeric());
         let (word, after) = rest.split_at(rest.find(|c: char| !c.is_alphabetic())?);
@@ -63,23 +67,35 @@ pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
     if is_day { Timestamp::from_second(time.as_second() + DAY_S - 1).unwrap_or(time) } else { time }
 }
 
+/// Parses a date whose year, month and day are in any usual order. Returns `None` if day and month could be
+/// swapped.
 fn day(cell: &str) -> Option<Date> {
     let mut parts = cell.split(['-', '/', '.', ',', ' ']).filter(|part| !part.is_empty());
-    let a = parts.next()?;
-    let b = parts.next()?;
-    let c = parts.next()?;
+    let first = parts.next()?;
+    let second = parts.next()?;
+    let third = parts.next()?;
     let number = |part: &str| part.parse::<i8>().ok();
-    let month = |part: &str| {
-        let name = part.get(..3)?;
-        (1..).zip(MONTHS).find(|(_, known)| name.eq_ignore_ascii_case(known)).map(|(number, _)| number)
-    };
-    let (year, month, day) = match (month(a), month(b)) {
-        _ if a.len() == 4 && a.starts_with(['1', '2']) => (a, number(b)?, number(c)?),
-        (Some(month), _) => (c, month, number(b)?),
-        (_, Some(month)) => (c, month, number(a)?),
-        _ if cell.contains('.') || number(a)? > 12 || number(a) == number(b) => (c, number(b)?, number(a)?),
-        _ if number(b)? > 12 => (c, number(a)?, number(b)?),
+
+    let (year, month, day) = match (parse_month_name(first), parse_month_name(second)) {
+        _ if first.len() == 4 && first.starts_with(['1', '2']) => (first, number(second)?, number(third)?),
+        (Some(month), _) => (third, month, number(second)?),
+        (_, Some(month)) => (third, month, number(first)?),
+
+        // With dots the day comes first. Otherwise only a number above 12 shows which is the day.
+        _ if cell.contains('.') || number(first)? > 12 || number(first) == number(second) => {
+            (third, number(second)?, number(first)?)
+        }
+        _ if number(second)? > 12 => (third, number(first)?, number(second)?),
         _ => return None,
     };
-    Date::new(year.parse().ok().filter(|_| year.len() == 4)?, month, day).ok()
+
+    if year.len() != 4 {
+        return None;
+    }
+    Date::new(year.parse().ok()?, month, day).ok()
+}
+
+fn parse_month_name(word: &str) -> Option<i8> {
+    let name = word.get(..3)?;
+    (1..).zip(MONTHS).find(|(_, known)| name.eq_ignore_ascii_case(known)).map(|(number, _)| number)
 }

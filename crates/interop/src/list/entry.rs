@@ -97,6 +97,7 @@ impl ListValue {
         if let Some(type_name) = token_type(word, hint) {
             return Some(Self::new(type_name, word.to_owned()));
         }
+
         let plain = refanged(word);
         let is_defanged = plain != word;
         let (wildcard, name) = plain.strip_prefix("*.").map_or(("", &*plain), |name| ("*.", name));
@@ -126,56 +127,74 @@ impl ListValue {
         Some(Self::new(type_name, value))
     }
 
+    /// Decides whether a dotted name is a host, a file, an app's id or a malware name. `written` is its original
+    /// spelling.
     fn of_name(written: &str, name: &DomainName, hint: TypeHint, is_defanged: bool) -> Option<Self> {
         let labels: Vec<&str> = name.as_str().split('.').collect();
         let first = *labels.first()?;
         let ending = *labels.last()?;
+
         let suffix = PublicSuffixes.suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
         let is_public = suffix.is_some() || is_in(SPECIAL_DOMAINS, ending);
         let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
         let is_registered = labels.len() == 2
-            || labels.len() == suffix_labels + 1 && suffix.is_some_and(|it| it.typ() == Some(psl::Type::Icann));
-        let host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
-        let other =
-            |type_name, doubt: Option<TypeAmbiguity>| Self { doubt, ..Self::new(type_name, written.to_owned()) };
-        let could_be_file = is_in(RARE_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged;
+            || (labels.len() == suffix_labels + 1
+                && suffix.is_some_and(|suffix| suffix.typ() == Some(psl::Type::Icann)));
+        let as_host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
+        let as_type = |type_name| Self::new(type_name, written.to_owned());
+
+        // Some top-level domains are also file extensions: often, like `.zip`, or rarely, like `.pl`.
+        let has_file_shape = suffix_labels == 1 && first != "www" && !is_defanged;
+        let has_ambiguous_ending = is_in(AMBIGUOUS_ENDINGS, ending);
+        let could_be_file = is_in(RARE_ENDINGS, ending) && has_file_shape;
+
+        // An unmistakable extension decides first, and then the context.
+        if is_in(FILE_ENDINGS, ending) {
+            return Some(as_type("filename"));
+        }
+        let expects_host = (is_defanged && hint != TypeHint::File) || matches!(hint, TypeHint::Host | TypeHint::Url);
+        if is_public && expects_host {
+            return Some(as_host());
+        }
+        if hint == TypeHint::File && (!is_public || could_be_file || has_ambiguous_ending) {
+            return Some(as_type("filename"));
+        }
+        if hint == TypeHint::Type("mobile-application-id") {
+            return Some(as_type("mobile-application-id"));
+        }
+
+        // Otherwise go by the form: `com.example.app`, `Trojan.Agent`, `invoice.zip`.
         let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
-        let expects_host = is_defanged && hint != TypeHint::File || matches!(hint, TypeHint::Host | TypeHint::Url);
-        Some(match () {
-            () if is_in(FILE_ENDINGS, ending) => other("filename", None),
-            () if is_public && expects_host => host(),
-            () if hint == TypeHint::File && (!is_public || could_be_file || is_in(AMBIGUOUS_ENDINGS, ending)) => {
-                other("filename", None)
-            }
-            () if hint == TypeHint::Type("mobile-application-id") => other("mobile-application-id", None),
-            () if is_package && !is_defanged => Self {
-                could_be_file: true,
-                ..other("mobile-application-id", is_public.then_some(TypeAmbiguity::PackageOrDomain))
-            },
-            () if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) => other("text", None),
-            () if !is_public => return None,
-            () if is_in(AMBIGUOUS_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged => {
-                other("filename", Some(TypeAmbiguity::FileOrDomain))
-            }
-            () => Self { could_be_file, ..host() },
-        })
+        if is_package && !is_defanged {
+            let doubt = if is_public { Some(TypeAmbiguity::PackageOrDomain) } else { None };
+            Some(Self { could_be_file: true, doubt, ..as_type("mobile-application-id") })
+        } else if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) {
+            Some(as_type("text"))
+        } else if !is_public {
+            None
+        } else if has_ambiguous_ending && has_file_shape {
+            Some(Self { doubt: Some(TypeAmbiguity::FileOrDomain), ..as_type("filename") })
+        } else {
+            Some(Self { could_be_file, ..as_host() })
+        }
     }
 
+    /// Recognises a value that is not a dotted name, such as an address, a URL, a mailbox or a hash.
     fn of_other(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
-        // AsciiDoc writes a link as `https://host/path[title]`.
-        let titled = text.split_once('[').filter(|(url, _)| !is_defanged && url.contains("://") && url.contains('.'));
-        let is_title = |title: &str| title.find(']').is_none_or(|end| end + 1 == title.len());
-        let titled = titled.filter(|(url, title)| hint != TypeHint::Url && !url.contains('?') && is_title(title));
-        let found = indicator(titled.map_or(text, |(url, _)| url))?;
+        let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
+        let found = indicator(titled_link.unwrap_or(text))?;
+
         let type_name = match (found.type_name, hint) {
-            // Host and file names are classified only by `of_name`.
+            // Host and file names count only if they parse as dotted names.
             ("filename" | "domain" | "hostname", _) => return None,
             ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
             ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
             // Windows writes `https://+/path` for where a server listens.
             ("url", _) if text.contains("://+") || text.contains("://*") => return None,
             ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
-            ("url", _) if !is_defanged && (hint == TypeHint::Reference || titled.is_some()) => "link",
+
+            // The context makes the type more specific.
+            ("url", _) if !is_defanged && (hint == TypeHint::Reference || titled_link.is_some()) => "link",
             ("ip-dst", TypeHint::Type("ip-src")) => "ip-src",
             ("ip-dst|port", TypeHint::Type("ip-src" | "ip-src|port")) => "ip-src|port",
             ("email-src", TypeHint::Type(name)) if name.contains("email") => name,
@@ -231,6 +250,14 @@ impl ListValue {
         };
         Self { type_name, doubt: None, could_be_file: false, has_unknown_role: false, ..self }
     }
+}
+
+/// The URL of an AsciiDoc link, which is written `https://host/path[title]`.
+fn strip_link_title(text: &str) -> Option<&str> {
+    let (url, title) = text.split_once('[')?;
+    let is_plain_url = url.contains("://") && url.contains('.') && !url.contains('?');
+    let ends_with_title = title.find(']').is_none_or(|end| end + 1 == title.len());
+    (is_plain_url && ends_with_title).then_some(url)
 }
 
 /// Whether a hosts file would use this address to block a name.

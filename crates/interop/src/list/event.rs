@@ -7,6 +7,7 @@ use cresset_protocol::object::marking::Pap;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::attribute::{ListAttributeJson, PendingAttribute, ValueDates};
 use super::entry::{ListValue, TypeAmbiguity};
 use super::labels::{ListLabels, Tag};
 use super::layout::LineOutcome;
@@ -15,7 +16,6 @@ use super::neighbours::{self, DefangStatistics, TextKind};
 use super::report::{LineLocation, ListReport, NoteKind};
 use crate::feed::FeedHeader;
 use crate::intake::IntakeError;
-use crate::misp::UNKNOWN_ROLE_TAG;
 use crate::signs::{self, RestrictionSigns};
 
 /// Maximum indicators per list. Each uses up to eight of an object's limited number of JSON values.
@@ -49,6 +49,19 @@ impl ParsedRow {
     pub(super) fn mark_as_victims(&mut self) {
         self.entries = take(&mut self.entries).into_iter().map(ListValue::of_victim).collect();
     }
+
+    /// The dates of the row's values. `date_above` is that of a date line above the row.
+    fn resolve_dates(&self, date_above: Option<Timestamp>) -> ValueDates {
+        let Self { first_seen, valid_until, .. } = *self;
+        let observed = if self.date.is_some() { self.date.max(first_seen) } else { None };
+
+        // A value ages from `last_seen`. MISP has no expiry field, and its own STIX import also stores the expiry there.
+        let last_seen = self.last_seen.or(observed).or(valid_until).or(first_seen).or(date_above);
+        match (first_seen, last_seen) {
+            (Some(first), Some(last)) if first > last => ValueDates { first_seen: None, last_seen: None, valid_until },
+            _ => ValueDates { first_seen, last_seen, valid_until },
+        }
+    }
 }
 
 /// The scope of a label that appears between values. It always covers the values below it.
@@ -64,15 +77,18 @@ pub(super) enum LabelScope {
     List,
 }
 
-struct PendingAttribute {
-    entry: ListValue,
-    to_ids: Option<bool>,
-    comment: String,
-    labels: ListLabels,
-    seen: [Option<Timestamp>; 2],
-    valid_until: Option<Timestamp>,
-    /// The index of its line in the report.
-    reported: usize,
+/// Restrictions that only contact details have followed so far.
+#[derive(Default)]
+struct PossibleFooter {
+    restrictions: ListLabels,
+    contacts: usize,
+}
+
+/// The values since the last blank line, and the restrictions below them.
+#[derive(Default)]
+struct Paragraph {
+    positions: Vec<usize>,
+    restrictions: ListLabels,
 }
 
 #[derive(Default)]
@@ -102,10 +118,8 @@ pub(super) struct ListEventBuilder {
     section: ListLabels,
     /// The labels since the last value. If none follows, they are a footer.
     pending: ListLabels,
-    /// Restrictions followed only by contact details (so possibly a footer), and the number of those details.
-    footer: (ListLabels, usize),
-    /// The values since the last blank line, and the restrictions below them.
-    paragraph: (Vec<usize>, ListLabels),
+    footer: PossibleFooter,
+    paragraph: Paragraph,
     attributes: Vec<PendingAttribute>,
     positions: HashMap<(&'static str, String), usize>,
     /// The restrictions of values in hidden rows.
@@ -156,7 +170,7 @@ impl ListEventBuilder {
     }
 
     /// Applies the labels of a line without values.
-    pub(super) fn heading(&mut self, labels: ListLabels, reach: LabelScope) {
+    pub(super) fn heading(&mut self, labels: ListLabels, scope: LabelScope) {
         if self.is_empty() {
             self.begins_with_label |= labels.label().is_some();
             return self.whole.add(labels);
@@ -164,15 +178,17 @@ impl ListEventBuilder {
         if labels.is_empty() {
             return;
         }
+
         self.pending.add(labels);
-        let reach = if self.is_above_sheet && reach != LabelScope::List { LabelScope::Section } else { reach };
+        let scope = if self.is_above_sheet && scope != LabelScope::List { LabelScope::Section } else { scope };
         let restrictions = labels.restrictions();
-        self.footer.0.add(restrictions);
-        self.footer.1 = 0;
-        if reach == LabelScope::List || reach != LabelScope::Section && !self.begins_with_label {
+        self.footer.restrictions.add(restrictions);
+        self.footer.contacts = 0;
+
+        if scope == LabelScope::List || scope != LabelScope::Section && !self.begins_with_label {
             self.whole.add(restrictions);
-        } else if reach == LabelScope::Paragraph {
-            self.paragraph.1.add(restrictions);
+        } else if scope == LabelScope::Paragraph {
+            self.paragraph.restrictions.add(restrictions);
         }
     }
 
@@ -188,31 +204,44 @@ impl ListEventBuilder {
 
     fn date_from(&mut self, start: usize, time: Timestamp) {
         for attribute in self.attributes.iter_mut().skip(start) {
-            attribute.seen[1].get_or_insert(time);
+            attribute.dates.last_seen.get_or_insert(time);
         }
     }
 
+    /// Adds the values of a row under the labels that apply to it, and records its outcome in the report.
     pub(super) fn add(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
-        (self.has_values, self.is_above_sheet) = (true, false);
+        self.has_values = true;
+        self.is_above_sheet = false;
         self.section.add(take(&mut self.pending));
-        self.footer.1 += row.entries.len();
-        if self.footer.0.is_empty() || self.footer.1 > CONTACTS_MAX || !row.entries.iter().all(could_be_contact) {
-            self.footer = Default::default();
+
+        // Restrictions above this row can be a footer only while no more than a few contact details follow them.
+        self.footer.contacts += row.entries.len();
+        let has_only_contacts = self.footer.contacts <= CONTACTS_MAX && row.entries.iter().all(could_be_contact);
+        if self.footer.restrictions.is_empty() || !has_only_contacts {
+            self.footer = PossibleFooter::default();
         }
+
         let labels = self.labels_of(&row);
         let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
-        let reported = self.report.line(line, outcome(&row.entries, to_ids), labels);
-        row.unread.iter().for_each(|text| self.report.unread_cell(line, text));
+        let report_index = self.report.line(line, outcome(&row.entries, to_ids), labels);
+        self.report_review_reasons(line, &row, labels);
+        self.insert(ParsedRow { to_ids, ..row }, labels, report_index)
+    }
+
+    fn report_review_reasons(&mut self, line: LineLocation, row: &ParsedRow, labels: ListLabels) {
+        for text in &row.unread {
+            self.report.unread_cell(line, text);
+        }
         if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
             let what = "does not say whether its host is an attacker or a victim, so it waits for review";
             self.report.note(NoteKind::UnknownRole, line, what, &entry.value);
         }
-        if let Some(entry) = row.entries.first().filter(|_| labels.holds(self.whole) && !self.section.holds(self.whole))
-        {
+
+        let has_own_restriction = labels.holds(self.whole) && !self.section.holds(self.whole);
+        if has_own_restriction && let Some(entry) = row.entries.first() {
             let what = "may have a restriction, so it waits for review";
             self.report.note(NoteKind::Restriction, line, what, &entry.value);
         }
-        self.insert(ParsedRow { to_ids, ..row }, labels, reported)
     }
 
     /// Adds victims named in prose, so that the detectors also find them in comments.
@@ -225,8 +254,11 @@ impl ListEventBuilder {
         let mut labels = self.labels_of(&row);
         labels.add(row.comment_signs);
         let (victims, others): (Vec<_>, Vec<_>) = row.entries.into_iter().partition(ListValue::is_victim);
-        for entry in others.into_iter().filter(|_| !labels.restrictions().is_empty()) {
-            self.hidden.entry((entry.type_name, entry.value)).or_default().add(labels.restrictions());
+        let restrictions = labels.restrictions();
+        if !restrictions.is_empty() {
+            for entry in others {
+                self.hidden.entry((entry.type_name, entry.value)).or_default().add(restrictions);
+            }
         }
         self.add_victims(victims)
     }
@@ -244,45 +276,37 @@ impl ListEventBuilder {
         labels
     }
 
-    fn insert(&mut self, row: ParsedRow, labels: ListLabels, reported: usize) -> Result<(), IntakeError> {
+    /// Adds an attribute for each new value of a row. A repeated value is merged into its first occurrence.
+    fn insert(&mut self, row: ParsedRow, labels: ListLabels, report_index: usize) -> Result<(), IntakeError> {
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
-        let valid_until = row.valid_until;
-        // A value ages from `last_seen`. MISP has no expiry field, and its own STIX import also stores the expiry there.
-        let stated = row.last_seen.or(row.date.and(row.date.max(row.first_seen))).or(valid_until);
-        let last_seen = stated.or(row.first_seen).or(self.date.map(|(time, _)| time));
-        let is_in_order = row.first_seen.zip(last_seen).is_none_or(|(first, last)| first <= last);
-        let seen = if is_in_order { [row.first_seen, last_seen] } else { [None; 2] };
+        let dates = row.resolve_dates(self.date.map(|(time, _)| time));
+
         for entry in row.entries {
-            let at = *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
-            self.paragraph.0.push(at);
-            if let Some(earlier) = self.attributes.get_mut(at) {
+            let position =
+                *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
+            self.paragraph.positions.push(position);
+
+            if let Some(earlier) = self.attributes.get_mut(position) {
                 earlier.labels.add(labels);
                 earlier.labels.add(row.comment_signs);
-                earlier.to_ids = if to_ids == Some(false) { to_ids } else { earlier.to_ids };
-                earlier.entry.is_announced |= entry.is_announced || entry.is_defanged;
-                earlier.entry.could_be_file &= entry.could_be_file;
-                earlier.entry.has_unknown_role |= entry.has_unknown_role;
-                earlier.entry.doubt =
-                    earlier.entry.doubt.filter(|_| entry.doubt.is_some() || !entry.is_announced && !entry.is_defanged);
-                earlier.seen = [earlier.seen[0].into_iter().chain(seen[0]).min(), earlier.seen[1].max(seen[1])];
-                earlier.valid_until = earlier.valid_until.zip(valid_until).map(|(one, other)| one.max(other));
+                earlier.merge_duplicate(&entry, to_ids, dates);
                 // The choice among a value's comments must not depend on the order of an edition's lines. Taking the shorter one
                 // keeps the text within its limit.
-                if self.feed.is_some() && (comment.len(), comment) < (earlier.comment.len(), earlier.comment.as_str()) {
-                    earlier.labels.add(signs::in_text(&earlier.comment));
-                    comment.clone_into(&mut earlier.comment);
+                if self.feed.is_some() {
+                    earlier.keep_shorter_comment(comment);
                 }
                 self.repeated += 1;
                 continue;
             }
+
             self.text_bytes += entry.value.len() + comment.len();
             if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
                 let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
                 return Err(IntakeError::more_than(ENTRIES_MAX, &unit));
             }
             let comment = comment.to_owned();
-            self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, seen, valid_until, reported });
+            self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });
         }
         Ok(())
     }
@@ -290,19 +314,19 @@ impl ListEventBuilder {
     /// Marks the most recent hash as not for detection, because a description below it says that the file is harmless.
     pub(super) fn mark_last_digest_benign(&mut self) {
         let is_digest = |at: &&usize| self.attributes.get(**at).is_some_and(|it| it.entry.is_digest());
-        let digest = self.paragraph.0.iter().rev().take(CONTACTS_MAX + 2).find(is_digest).copied();
+        let digest = self.paragraph.positions.iter().rev().take(CONTACTS_MAX + 2).find(is_digest).copied();
         if let Some(attribute) = digest.and_then(|at| self.attributes.get_mut(at)) {
             attribute.to_ids = Some(false);
-            self.report.correct(attribute.reported, LineOutcome::Context);
+            self.report.correct(attribute.report_index, LineOutcome::Context);
         }
     }
 
     pub(super) fn end_paragraph(&mut self) {
-        let (positions, labels) = take(&mut self.paragraph);
+        let Paragraph { positions, restrictions } = take(&mut self.paragraph);
         let are_files = neighbours::are_files(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
         for at in positions {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
-            attribute.labels.add(labels);
+            attribute.labels.add(restrictions);
             if are_files && attribute.entry.could_be_file {
                 attribute.entry.doubt = Some(TypeAmbiguity::FileOrDomain);
             }
@@ -317,84 +341,92 @@ impl ListEventBuilder {
         if let Some((in_footer, _)) = self.date.take().filter(|(_, position)| *position == sheet.end) {
             self.date_from(sheet.start, in_footer);
         }
+
         self.sheets.push((sheet, take(&mut self.kind)));
         self.whole.add(take(&mut self.pending));
-        self.whole.add(take(&mut self.footer).0);
-        (self.section, self.is_above_sheet) = (ListLabels::default(), true);
+        self.whole.add(take(&mut self.footer).restrictions);
+        self.section = ListLabels::default();
+        self.is_above_sheet = true;
     }
 
     /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
     pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
-        for (key, labels) in &self.hidden {
-            let attribute = self.positions.get(key).and_then(|at| self.attributes.get_mut(*at));
-            attribute.into_iter().for_each(|attribute| attribute.labels.add(*labels));
-        }
+        self.apply_hidden_labels();
         self.settle_doubts();
-        let is_undated =
-            |it: &&PendingAttribute| it.seen[1].is_none() && it.to_ids.unwrap_or(it.entry.is_for_detection());
+
         if self.feed.is_some() {
             // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
             // also change the unit in every edition.
-            self.attributes.iter_mut().for_each(|attribute| attribute.seen[1] = None);
+            for attribute in &mut self.attributes {
+                attribute.dates.last_seen = None;
+            }
         } else {
-            self.report.undated = self.attributes.iter().filter(is_undated).count();
+            let undated = self.attributes.iter().filter(|attribute| attribute.dates.last_seen.is_none());
+            self.report.undated = undated.filter(|attribute| attribute.is_for_detection()).count();
         }
+
         // If every value has a label, the list gets the least restrictive one.
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
         self.whole.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
-        let whole = self.whole.or_pap(self.default_pap);
-        let notes = &mut self.report.notes;
-        let stated = whole.describe().filter(|_| whole.is_strict());
-        notes.extend(stated.map(|labels| format!("the whole list is restricted: {labels}")));
-        let repeated = (self.repeated > 0).then(|| format!("repeated indicators, each shared once: {}", self.repeated));
-        notes.extend(repeated);
-        let role_tag = || Tag { name: UNKNOWN_ROLE_TAG.to_owned() };
-        let written = self.attributes.into_iter().map(
-            |PendingAttribute { entry, to_ids, comment, labels, seen, valid_until, .. }| ListAttributeJson {
-                to_ids: !entry.is_victim() && to_ids.unwrap_or(entry.is_for_detection()),
-                type_name: entry.type_name,
-                value: entry.value,
-                comment,
-                distribution: labels.distribution.map(|level| level.to_string()),
-                first_seen: seen[0].map(|time| time.to_string()),
-                last_seen: seen[1].map(|time| time.to_string()),
-                valid_until: valid_until.map(|time| time.to_string()),
-                tags: labels.tags(Some(whole)).into_iter().chain(entry.has_unknown_role.then(role_tag)).collect(),
-            },
-        );
+        let labels = self.whole.or_pap(self.default_pap);
+
+        if labels.is_strict()
+            && let Some(summary) = labels.describe()
+        {
+            self.report.notes.push(format!("the whole list is restricted: {summary}"));
+        }
+        if self.repeated > 0 {
+            self.report.notes.push(format!("repeated indicators, each shared once: {}", self.repeated));
+        }
+
         let event = ListEventJson {
             feed: self.feed,
             info: title,
             published: true,
-            tags: whole.tags(None),
-            attributes: written.collect(),
+            tags: labels.tags(None),
+            attributes: self.attributes.into_iter().map(|attribute| attribute.into_json(labels)).collect(),
         };
         (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
     }
 
+    /// Applies the restrictions of hidden rows to the visible rows with the same values.
+    fn apply_hidden_labels(&mut self) {
+        for (key, labels) in &self.hidden {
+            if let Some(position) = self.positions.get(key)
+                && let Some(attribute) = self.attributes.get_mut(*position)
+            {
+                attribute.labels.add(*labels);
+            }
+        }
+    }
+
     /// Separates links and contacts from indicators, and reports every ambiguous value.
     fn settle_doubts(&mut self) {
-        let survey = LinkStatistics::of(self.attributes.iter().map(|attribute| &attribute.entry));
+        let links = LinkStatistics::of(self.attributes.iter().map(|attribute| &attribute.entry));
         for (position, PendingAttribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
-            entry.doubt = entry.doubt.or_else(|| survey.doubt(position, entry));
+            entry.doubt = entry.doubt.or_else(|| links.doubt(position, entry));
         }
+
+        // Where an author defangs indicators, a value that is not defanged may be harmless.
         for (sheet, kind) in take(&mut self.sheets) {
             let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
             let defanging = DefangStatistics::of(attributes.iter().map(|attribute| &attribute.entry));
-            for attribute in
-                attributes.iter_mut().filter(|it| it.to_ids.is_none() && defanging.excludes(&it.entry, kind))
-            {
-                attribute.entry.doubt = Some(TypeAmbiguity::NotDefanged);
+            for attribute in attributes {
+                if attribute.to_ids.is_none() && defanging.excludes(&attribute.entry, kind) {
+                    attribute.entry.doubt = Some(TypeAmbiguity::NotDefanged);
+                }
             }
         }
-        for PendingAttribute { entry, reported, .. } in &mut self.attributes {
+
+        // Give each ambiguous value its harmless type, and tell the publisher how to correct that.
+        for PendingAttribute { entry, report_index, .. } in &mut self.attributes {
             let Some(doubt) = entry.doubt else { continue };
             match doubt {
                 TypeAmbiguity::LinkOrIndicator => entry.type_name = "link",
                 TypeAmbiguity::FileOrDomain => entry.type_name = "filename",
                 _ => {}
             }
-            let line = self.report.correct(*reported, LineOutcome::Ambiguous);
+            let line = self.report.correct(*report_index, LineOutcome::Ambiguous);
             let what = format!("{}; to have it detected, {}", doubt.explain(), doubt.remedy());
             self.report.note(NoteKind::Ambiguous, line, &what, &entry.value);
         }
@@ -402,12 +434,12 @@ impl ListEventBuilder {
 }
 
 fn outcome(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
-    let of = |entry: &ListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
+    let classify = |entry: &ListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
         _ if entry.is_victim() => LineOutcome::Victim,
         true => LineOutcome::Indicator,
         false => LineOutcome::Context,
     };
-    entries.iter().map(of).min().unwrap_or(LineOutcome::NotUnderstood)
+    entries.iter().map(classify).min().unwrap_or(LineOutcome::NotUnderstood)
 }
 
 #[derive(Serialize)]
@@ -420,26 +452,6 @@ struct ListEventJson<'t> {
     tags: Vec<Tag>,
     #[serde(rename = "Attribute")]
     attributes: Vec<ListAttributeJson>,
-}
-
-#[derive(Serialize)]
-struct ListAttributeJson {
-    #[serde(rename = "type")]
-    type_name: &'static str,
-    value: String,
-    to_ids: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    comment: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    distribution: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    first_seen: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_seen: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    valid_until: Option<String>,
-    #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
-    tags: Vec<Tag>,
 }
 
 #[cfg(test)]

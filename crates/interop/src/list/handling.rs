@@ -73,6 +73,8 @@ pub(super) fn in_line(key: &str, value: &str) -> Option<RestrictionSigns> {
     let is_field = words.len() == 1
         && !has_any(&words, "distribution visibility")
         && signs::field_kind(key) == Some(FieldKind::Handling);
-    (is_field || is_header(&words))
-        .then(|| RestrictionSigns { suspected: read(key, value).suspected, ..RestrictionSigns::default() })
+    if !is_field && !is_header(&words) {
+        return None;
+    }
+    Some(RestrictionSigns { suspected: read(key, value).suspected, ..RestrictionSigns::default() })
 }

@@ -116,28 +116,33 @@ const COMPOUNDS: [&str; 22] = [
 /// Splits a name into lower-case words: `FileHash-SHA256` has three.
 pub(super) fn words(text: &str) -> Vec<String> {
     let mut spaced = String::new();
-    let mut small_letters = 0;
+    let mut lowercase_run = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
         // Split camel case only after two lower-case letters, so that `IoCs` stays one word.
-        if !c.is_alphanumeric() || c.is_uppercase() && small_letters > 1 {
+        if !c.is_alphanumeric() || c.is_uppercase() && lowercase_run > 1 {
             spaced.push(' ');
         }
-        small_letters = if c.is_lowercase() { small_letters + 1 } else { 0 };
+        lowercase_run = if c.is_lowercase() { lowercase_run + 1 } else { 0 };
         spaced.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
     }
+
+    // Join terms of several words. "Import hash" and "C&C" get their usual short forms.
     let mut words: Vec<String> = Vec::new();
     for word in spaced.split_whitespace() {
-        let joins = |last: &str| {
-            COMPOUNDS.iter().any(|term| term.strip_prefix(last).and_then(|rest| rest.strip_prefix(' ')) == Some(word))
-        };
         match words.last_mut() {
-            Some(last) if joins(last) && last == "import" => "imphash".clone_into(last),
-            Some(last) if joins(last) && last == "c" => last.push('2'),
-            Some(last) if joins(last) => last.push_str(word),
+            Some(last) if is_compound(last, word) => match last.as_str() {
+                "import" => "imphash".clone_into(last),
+                "c" => last.push('2'),
+                _ => last.push_str(word),
+            },
             _ => words.push(word.to_owned()),
         }
     }
     words
+}
+
+fn is_compound(first: &str, second: &str) -> bool {
+    COMPOUNDS.iter().any(|term| term.strip_prefix(first).and_then(|rest| rest.strip_prefix(' ')) == Some(second))
 }
 
 pub(super) fn is_in(list: &str, word: &str) -> bool {
@@ -212,7 +217,11 @@ impl TypeHint {
     /// The type that a header or prefix names. `None` if it has an unknown word (`Branch IP`), since the owner is then unclear.
     pub(super) fn named(words: &[String]) -> Option<Self> {
         let is_known = |word: &String| is_in(NEUTRAL, word) || TYPES.iter().any(|(_, list)| is_in(list, word));
-        let hint = Self::topic(words).filter(|_| !is_third_party(words))?;
+        let hint = Self::topic(words)?;
+        if is_third_party(words) {
+            return None;
+        }
+
         // `Emotet C2` and `C2 domain (old)` name values; `Attacker country` does not.
         let is_attackers =
             is_hostile(words) && (hint != Self::Any || words.last().is_some_and(|it| is_in(HOSTILE, it)));
@@ -223,8 +232,8 @@ impl TypeHint {
     /// The type in a cell of the type column, or in `--column`.
     pub(super) fn of_type(text: &str) -> Option<Self> {
         let words = words(text);
-        let small = text.trim().to_lowercase();
-        Some(match known_type(&small) {
+        let lowercase = text.trim().to_lowercase();
+        Some(match known_type(&lowercase) {
             Some("link") => Self::Reference,
             // Common types are read as words: in a list, `email` means the attacker's address, unlike MISP's type `email`.
             Some("domain" | "hostname" | "url" | "email" | "filename" | "md5" | "sha1" | "sha256" | "sha512")

@@ -80,6 +80,7 @@ impl ListLabels {
         let label = if is_strict_row { self.signs.tlp } else { self.label() };
         let floor = self.signs.tlp.max(self.signs.suspected.filter(|tlp| *tlp == Tlp::Green));
         let floor = floor.filter(|tlp| *tlp > Tlp::Clear && Some(*tlp) > label.max(around.signs.tlp));
+
         let name = |tlp: Tlp| tlp.label().to_lowercase();
         let names = [
             label.filter(|tlp| Some(*tlp) > around.label()).map(name),

@@ -133,7 +133,9 @@ impl ListLayout {
             let first = runs.first()?;
             let labels = first.labels.as_ref().map(|labels| format!(" ({labels})")).unwrap_or_default();
             let mut places: Vec<String> = runs.iter().take(RUNS_SHOWN_MAX).map(|run| run.place()).collect();
-            places.extend((runs.len() > RUNS_SHOWN_MAX).then(|| format!("and {} more", runs.len() - RUNS_SHOWN_MAX)));
+            if runs.len() > RUNS_SHOWN_MAX {
+                places.push(format!("and {} more", runs.len() - RUNS_SHOWN_MAX));
+            }
             Some((format!("{}{labels}", first.outcome.describe()), places.join(", ")))
         };
         runs.chunk_by(|a, b| (a.outcome, &a.labels) == (b.outcome, &b.labels)).filter_map(row).collect()

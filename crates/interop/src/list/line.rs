@@ -49,46 +49,73 @@ pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     if is_ad_block_rule(&line) {
         return None;
     }
-    let (text, remark) = without_remark(&line);
+
+    let (text, trailing_remark) = without_remark(&line);
     let mut row = ParsedRow::default();
     let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
+
     // Text after a value becomes its shared comment, unless the value is only a link within a sentence.
-    let is_anchored = values.as_ref().is_some_and(|values| values.entries.iter().any(|it| it.type_name != "link"));
+    let has_non_link =
+        values.as_ref().is_some_and(|values| values.entries.iter().any(|entry| entry.type_name != "link"));
     let LeadingValues { entries, rest } = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
     row.entries = entries;
     // The other end of `a -> b` may be a victim.
-    let is_anchored = is_anchored && !rest.starts_with("->") && !rest.starts_with('→');
-    // `Mar 19 - hxxp://evil[.]example/a - 76de9d…` has values between its dashes.
+    let shares_remarks = has_non_link && !rest.starts_with("->") && !rest.starts_with('→');
+
+    let inline_remark = extract_further_values(rest, hint, &mut row.entries);
+    if row.entries.is_empty() {
+        return None;
+    }
+
+    for remark in [inline_remark.trim(), trailing_remark.trim()] {
+        if remark.is_empty() {
+            continue;
+        }
+        interpret_remark(&mut row, remark);
+        if shares_remarks {
+            add_shared_remark(&mut row, remark);
+        } else {
+            add_unshared_remark(&mut row, remark);
+        }
+    }
+    Some(row)
+}
+
+/// Adds the values between the dashes of `Mar 19 - hxxp://evil[.]example/a - 76de9d…`, and returns the other text.
+fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue>) -> String {
     let mut remarks = Vec::new();
-    for part in rest.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
+    for part in text.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
         match cell::leading(part, hint) {
             LeadingValues { entries, rest: "" } if entries.first().is_some_and(ListValue::is_evident) => {
-                row.entries.extend(entries)
+                values.extend(entries)
             }
             _ => remarks.push(part),
         }
     }
-    if row.entries.is_empty() {
-        return None;
+    remarks.join(" - ")
+}
+
+fn interpret_remark(row: &mut ParsedRow, remark: &str) {
+    describe(row, remark);
+    row.date = row.date.or_else(|| date::leading(remark));
+    if row.entries.iter().any(ListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
+        row.mark_as_victims();
     }
-    let remarks = [remarks.join(" - "), remark.to_owned()];
-    for remark in remarks.iter().map(|remark| remark.trim()).filter(|remark| !remark.is_empty()) {
-        let signs = in_remark(remark);
-        describe(&mut row, remark);
-        row.date = row.date.or_else(|| date::leading(remark));
-        if row.entries.iter().any(ListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
-            row.mark_as_victims();
-        }
-        if is_anchored {
-            row.comment_signs = row.comment_signs.and(signs);
-            row.comment.push_str(if row.comment.is_empty() { "" } else { "; " });
-            row.comment.push_str(without_brackets(remark));
-        } else {
-            row.signs = row.signs.and(signs);
-            row.unread.extend(prose::is_unread_remark(remark).then(|| remark.to_owned()));
-        }
+}
+
+fn add_shared_remark(row: &mut ParsedRow, remark: &str) {
+    row.comment_signs = row.comment_signs.and(in_remark(remark));
+    if !row.comment.is_empty() {
+        row.comment.push_str("; ");
     }
-    Some(row)
+    row.comment.push_str(without_brackets(remark));
+}
+
+fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
+    row.signs = row.signs.and(in_remark(remark));
+    if prose::is_unread_remark(remark) {
+        row.unread.push(remark.to_owned());
+    }
 }
 
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
@@ -98,6 +125,7 @@ pub(super) fn describe(row: &mut ParsedRow, remark: &str) {
     let is_name = |word: &str| word.trim_end_matches('.').contains('.');
     let verdict = || remark.split_whitespace().filter(|word| !is_name(word)).collect::<Vec<_>>().join(" ");
     row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::words(&verdict()));
+
     if words.len() > ROLE_WORDS_MAX {
         return;
     }
@@ -125,18 +153,21 @@ pub(super) fn is_ad_block_rule(line: &str) -> bool {
 
 /// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
 fn ad_block(line: &str) -> Option<ParsedRow> {
-    let rule = line.strip_prefix("@@");
-    let pattern = rule.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
-    let end = pattern.find(if line.starts_with('a') { &['/'][..] } else { &['^', '$', ' '][..] });
+    let exception = line.strip_prefix("@@");
+    let pattern = exception.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
+    let is_dnsmasq = line.starts_with('a');
+    let end = if is_dnsmasq { pattern.find('/') } else { pattern.find(['^', '$', ' ']) };
     let (target, options) = pattern.split_at(end.unwrap_or(pattern.len()));
-    let conditions = options.split(' ').next().filter(|_| !line.starts_with('a')).unwrap_or_default();
+
+    let conditions = if is_dnsmasq { "" } else { options.split(' ').next().unwrap_or_default() };
     let conditions = || conditions.split(['^', '$', ',', '|']).filter(|option| !option.is_empty());
     let to_ids = conditions().any(|option| option == "badfilter").then_some(false);
     let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
-    let doubt = (is_conditional && to_ids.is_none() && rule.is_none()).then_some(TypeAmbiguity::ConditionalRule);
+    let doubt = (is_conditional && to_ids.is_none() && exception.is_none()).then_some(TypeAmbiguity::ConditionalRule);
+
     let entry = ListValue { is_announced: true, doubt, ..ListValue::of(target, TypeHint::Host)? };
     let signs = signs::in_cell(options);
-    Some(ParsedRow { entries: vec![entry], to_ids, is_benign: rule.is_some(), signs, ..ParsedRow::default() })
+    Some(ParsedRow { entries: vec![entry], to_ids, is_benign: exception.is_some(), signs, ..ParsedRow::default() })
 }
 
 /// Whether this is a hosts file line, including one for `localhost`, which yields no value.
@@ -156,6 +187,7 @@ fn unprefixed(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
     if is_sentence && !first.is_evident() && !first.type_name.starts_with("ip-") {
         return None;
     }
+
     for entry in &mut values.entries {
         entry.is_announced = match entry.type_name {
             "url" => hint == TypeHint::Url,
@@ -168,43 +200,78 @@ fn unprefixed(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
 
 /// `MD5: …` and `C2 203.0.113.7`. After a prefix that names no type, only hashes and defanged values count.
 fn prefixed<'t>(text: &'t str, outer: TypeHint, row: &mut ParsedRow) -> Option<LeadingValues<'t>> {
-    let bare =
-        text.match_indices(char::is_whitespace).take(BARE_PREFIX_WORDS_MAX).map(|(at, _)| (text.split_at(at), false));
-    key_and_value(text).map(|split| (split, true)).into_iter().chain(bare).find_map(|((prefix, rest), has_colon)| {
-        let words = words(prefix);
-        let is_victim = signs::names_victim(prefix);
-        let is_source = has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
-        let named = if is_source { Some(TypeHint::Reference) } else { TypeHint::named(&words) };
-        // A heading such as `JA3` is more specific than the prefix `MD5:`.
-        let hint = match named.or_else(|| TypeHint::topic(&words)) {
-            None | Some(TypeHint::Any) => outer,
-            Some(TypeHint::Digest) if matches!(outer, TypeHint::Certificate | TypeHint::Type(_)) => outer,
-            Some(hint) => hint,
-        };
-        let mut values = match named {
-            _ if hint::is_third_party(&words) && !is_victim => return None,
-            Some(named) if has_colon && named == hint && hint != TypeHint::Name => cell::stated(rest, hint),
-            _ => cell::leading(rest, hint),
-        };
-        let first = values.entries.first()?;
-        let is_taken = match named {
-            _ if is_victim => true,
-            Some(TypeHint::Reference) => first.type_name == "link" || first.is_evident(),
-            Some(TypeHint::Name) | None => has_colon && first.is_evident(),
-            Some(_) => true,
-        };
-        if !is_taken {
-            return None;
-        }
-        values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
-        if is_victim {
-            values.entries = values.entries.into_iter().map(ListValue::of_victim).collect();
-        }
-        row.signs = signs::in_list_cell(prefix);
-        row.unread.extend(prose::is_unread_remark(prefix).then(|| prefix.to_owned()));
-        row.is_benign = hint::is_benign(&words);
-        Some(values)
+    if let Some((prefix, rest)) = key_and_value(text)
+        && let Some(values) = parse_after_prefix(Prefix { text: prefix, has_colon: true }, rest, outer, row)
+    {
+        return Some(values);
+    }
+
+    text.match_indices(char::is_whitespace).take(BARE_PREFIX_WORDS_MAX).find_map(|(offset, _)| {
+        let (prefix, rest) = text.split_at(offset);
+        parse_after_prefix(Prefix { text: prefix, has_colon: false }, rest, outer, row)
     })
+}
+
+/// The words before a value.
+#[derive(Clone, Copy)]
+struct Prefix<'t> {
+    text: &'t str,
+    has_colon: bool,
+}
+
+/// Parses the values in `rest` if the prefix introduces them, and then records in `row` what the prefix says.
+fn parse_after_prefix<'t>(
+    prefix: Prefix<'_>,
+    rest: &'t str,
+    heading_hint: TypeHint,
+    row: &mut ParsedRow,
+) -> Option<LeadingValues<'t>> {
+    // The address of a reporter or a contact is no indicator.
+    let words = words(prefix.text);
+    let is_victim = signs::names_victim(prefix.text);
+    if hint::is_third_party(&words) && !is_victim {
+        return None;
+    }
+
+    let is_source = prefix.has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
+    let named_type = if is_source { Some(TypeHint::Reference) } else { TypeHint::named(&words) };
+    let hint = choose_hint(named_type.or_else(|| TypeHint::topic(&words)), heading_hint);
+    let states_type = prefix.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
+    let mut values = if states_type { cell::stated(rest, hint) } else { cell::leading(rest, hint) };
+
+    // After a prefix that names no type of indicator, the value itself must show that it is one.
+    let first = values.entries.first()?;
+    let fits_prefix = match named_type {
+        Some(TypeHint::Reference) => first.type_name == "link" || first.is_evident(),
+        Some(TypeHint::Name) | None => prefix.has_colon && first.is_evident(),
+        Some(_) => true,
+    };
+    if !fits_prefix && !is_victim {
+        return None;
+    }
+
+    for entry in &mut values.entries {
+        entry.is_announced = true;
+    }
+    if is_victim {
+        values.entries = values.entries.into_iter().map(ListValue::of_victim).collect();
+    }
+
+    row.signs = signs::in_list_cell(prefix.text);
+    if prose::is_unread_remark(prefix.text) {
+        row.unread.push(prefix.text.to_owned());
+    }
+    row.is_benign = hint::is_benign(&words);
+    Some(values)
+}
+
+fn choose_hint(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {
+    match prefix {
+        None | Some(TypeHint::Any) => heading,
+        // A heading such as `JA3` is more specific than the prefix `MD5:`.
+        Some(TypeHint::Digest) if matches!(heading, TypeHint::Certificate | TypeHint::Type(_)) => heading,
+        Some(hint) => hint,
+    }
 }
 
 /// A line without the comment at its end, and that comment.

@@ -50,6 +50,7 @@ impl LinkStatistics {
             entries.clone().position(|entry| entry.is_for_detection() && (entry.is_host() || !could_be_contact(entry)));
         let defangs_urls = count(|entry| entry.is_defanged && entry.type_name == "url") >= urls;
         let hosts = entries.clone().filter(|entry| urls > 0 && entry.is_host()).map(|entry| entry.value.clone());
+
         Self {
             are_urls_rare: defangs_urls
                 || first_indicator.is_some() && (urls <= FEW || count(|it| it.is_defanged) > urls),
@@ -69,6 +70,7 @@ impl LinkStatistics {
                     || self.are_mailboxes_rare && has_any(&words(&entry.value), CONTACTS));
             return is_contact.then_some(TypeAmbiguity::ContactOrIndicator);
         }
+
         let (host, url) = plain_url(entry)?;
         let site = host.rmatch_indices('.').nth(1).and_then(|(at, _)| host.get(at + 1..)).unwrap_or(host);
         let is_link = || {

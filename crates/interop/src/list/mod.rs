@@ -3,6 +3,7 @@
 //! Only values, their comments and their dates enter the event. The rest is scanned for restriction hints, and not shared.
 
 mod amend;
+mod attribute;
 mod category;
 mod cell;
 mod column;
@@ -25,9 +26,11 @@ mod reader;
 mod record;
 mod report;
 mod row_category;
+mod row_reader;
 mod rows;
 mod section;
 mod table;
+mod text_line;
 mod workbook;
 
 use cresset_protocol::object::marking::Tlp;
@@ -83,31 +86,38 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
     if file.len() > LIST_BYTES_MAX {
         return Err(IntakeError::more_than(LIST_BYTES_MAX >> 20, "MiB"));
     }
+
     let mut reader = ListReader::new(options.columns);
     if let Some(feed) = options.feed {
         let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_container(file);
         reader.event.feed = Some(FeedHeader { name: feed.name.clone(), ends_mid_line });
         reader.event.default_pap = feed.pap;
     }
+
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.file(file, None)?;
     let text = parts::read(&document, options.file_name, &mut reader)?;
     report_decoding(&mut decoder, document.kind, &mut reader)?;
     reader.check_choices()?;
+
     let ListReader { event, other_lines, candidates, .. } = reader;
     if event.is_empty() && !candidates.is_empty() {
         let cause =
             format!("it is a table, and none of its columns is known to hold indicators: {}", candidates.join(", "));
         return Err(IntakeError::new(cause, "name the column, as in `--column NAME=indicator`"));
     }
+
     let has_evident_value = event.has_evident_value();
     let (event, report) = event.finish(options.title);
+
     // The encoding matters only for text that is shared. The title is not from the file.
     let non_ascii = |bytes: &[u8]| bytes.iter().filter(|byte| !byte.is_ascii()).count();
-    if let Some(error) = decoder.uncertain_code_page.filter(|_| non_ascii(&event) > non_ascii(options.title.as_bytes()))
+    if let Some(error) = decoder.uncertain_code_page
+        && non_ascii(&event) > non_ascii(options.title.as_bytes())
     {
         return Err(error);
     }
+
     let understood = report.count(|outcome| outcome <= LineOutcome::Victim);
     let (layout, notes) = report.finish();
     Ok(ImportedList { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
@@ -120,19 +130,27 @@ fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListR
         let cause = "it has no plain indicators: patterns, observations, and negated or combined terms are not read";
         return Err(IntakeError::new(cause, "`--format file` shares it unchanged as a signed file"));
     }
+
     if let Some(reason) = decoder.holds.first() {
         if event.is_empty() {
             let hint = "decrypt, unpack or convert that part and publish it; `--format file` shares any file unchanged";
             return Err(IntakeError::new(format!("no indicators were found, and {reason}"), hint));
         }
+
+        // The unread part could have any label, so suspect the strictest.
         event.label_all(RestrictionSigns { suspected: Some(Tlp::Red), ..RestrictionSigns::default() }.into());
     }
+
     decoder.holds.dedup();
     decoder.notes.dedup();
     let hidden = event.report.count(|outcome| outcome == LineOutcome::Hidden);
     let notes = &mut event.report.notes;
-    notes.extend(decoder.holds.iter().take(DECODER_NOTES_MAX).map(|it| format!("{it}, so the values wait for review")));
+    for reason in decoder.holds.iter().take(DECODER_NOTES_MAX) {
+        notes.push(format!("{reason}, so the values wait for review"));
+    }
     notes.extend(decoder.notes.drain(..).take(DECODER_NOTES_MAX));
-    notes.extend((hidden > 0).then(|| format!("hidden rows, which are not shared: {hidden}")));
+    if hidden > 0 {
+        notes.push(format!("hidden rows, which are not shared: {hidden}"));
+    }
     Ok(())
 }

@@ -8,6 +8,7 @@ use super::hint::{names_others_machines, words};
 use super::labels::{ListLabels, in_prose};
 use super::neighbours::TextKind;
 use super::reader::ListReader;
+use super::workbook::Sheet;
 use crate::extract::{TextFragment, TextLocation};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
@@ -58,16 +59,21 @@ struct DecodedFileWalker<'r, 'c> {
 }
 
 impl DecodedFileWalker<'_, '_> {
+    /// Reads a file's name, metadata and sheets, and then the files in it.
+    ///
     /// `is_of_victims` says that a mail or an archive around it is about victims.
     fn document(&mut self, document: &DecodedFile, path: &str, is_of_victims: bool) -> Result<(), IntakeError> {
         let path = path.rsplit_once('.').map_or(path, |(stem, _)| stem);
         let name = path.rsplit('/').next().unwrap_or(path);
         let is_plain_file =
             document.name.is_empty() && document.children.is_empty() && document.kind == ListFileKind::Text;
+
         let is_of_victims = is_of_victims
             || !is_plain_file && path.split('/').any(signs::names_victim)
             || path.replace('_', " ").split('/').any(|name| names_others_machines(&words(name)))
             || has_title_of_victims(document);
+
+        // A folder or file name such as `TLP_RED` restricts the whole list.
         if !is_plain_file {
             for component in path.replace('_', " ").split('/') {
                 self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
@@ -75,31 +81,13 @@ impl DecodedFileWalker<'_, '_> {
         }
         self.metadata(document);
         for sheet in &document.sheets {
-            let place: Vec<&str> = [&*document.name, &*sheet.name].into_iter().filter(|it| !it.is_empty()).collect();
-            if !place.is_empty() {
-                self.reader.event.report.begin_sheet(&place.join(": "));
-            }
-            let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { name };
-            if is_of_victims {
-                self.reader.event.label_all(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
-                title = VICTIMS;
-            }
-            // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments anywhere.
-            let is_cover =
-                document.kind == ListFileKind::Mail && !(document.children.is_empty() && document.name.is_empty());
-            if document.kind == ListFileKind::Pdf || is_cover {
-                self.reader.event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
-            }
-            if document.kind == ListFileKind::Mail {
-                self.reader.event.kind = TextKind::Mail;
-            }
-            self.reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
-            self.text.extend(place.into_iter().chain([&*sheet.text]).flat_map(|text| [text, "\n"]));
+            self.read_sheet(document, sheet, name, is_of_victims)?;
         }
-        let is_of_victims = is_of_victims || introduces_victims(document);
+
+        let children_are_of_victims = is_of_victims || introduces_victims(document);
         for child in &document.children {
             let outer = self.reader.event.begin_file();
-            self.document(child, &child.name, is_of_victims).map_err(|mut error| {
+            self.document(child, &child.name, children_are_of_victims).map_err(|mut error| {
                 error.cause = format!("`{}`: {}", short(&child.name), error.cause);
                 error
             })?;
@@ -108,50 +96,115 @@ impl DecodedFileWalker<'_, '_> {
         Ok(())
     }
 
+    /// Passes one text or sheet of a file to the line reader, with the sheet's or the file's name as its first heading.
+    fn read_sheet(
+        &mut self,
+        document: &DecodedFile,
+        sheet: &Sheet,
+        file_name: &str,
+        is_of_victims: bool,
+    ) -> Result<(), IntakeError> {
+        let event = &mut self.reader.event;
+        let names: Vec<&str> = [&*document.name, &*sheet.name].into_iter().filter(|name| !name.is_empty()).collect();
+        if !names.is_empty() {
+            event.report.begin_sheet(&names.join(": "));
+        }
+
+        // A list of victims is read under a heading that says so. The restrictions in its real title still apply.
+        let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { file_name };
+        if is_of_victims {
+            event.label_all(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
+            title = VICTIMS;
+        }
+
+        // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments anywhere.
+        let is_mail = document.kind == ListFileKind::Mail;
+        let is_alone = document.children.is_empty() && document.name.is_empty();
+        if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
+            event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
+        }
+        if is_mail {
+            event.kind = TextKind::Mail;
+        }
+
+        self.reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+        for name in names {
+            self.text.extend([name, "\n"]);
+        }
+        self.text.extend([&sheet.text, "\n"]);
+        Ok(())
+    }
+
+    /// Applies the labels in a file's margins, properties and comments to the whole list.
     fn metadata(&mut self, document: &DecodedFile) {
         let sheet_names: HashSet<&str> = document.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
-        let (margin, property, other) = match document.kind {
-            ListFileKind::Mail => ("the subject", "a header of the mail", "hidden text of the mail"),
-            ListFileKind::Records => ("a marking", "a marking or description", "a comment"),
-            _ => ("a page header or footer", "a document property", "a comment or text box"),
-        };
         let event = &mut self.reader.event;
+        // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
+        let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
+
         for TextFragment { place, text } in &document.metadata {
-            // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
-            let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
+            let location = describe_location(place, document.kind);
             match place {
-                TextLocation::Margin => event.report.text_outside_lines(margin, text),
+                // A sheet's name is read with that sheet.
+                TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
+                TextLocation::Margin => event.report.text_outside_lines(location, text),
                 TextLocation::Body | TextLocation::Comment if has_comments => {
-                    event.report.text_outside_lines(other, text)
+                    event.report.text_outside_lines(location, text)
                 }
                 _ => {}
             }
-            let is_prose = !matches!(place, TextLocation::Property(_)) || document.kind == ListFileKind::Records;
-            let (mut labels, place) = match place {
-                // A sheet's name is read with that sheet.
-                TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
-                // Microsoft Purview's sensitivity label.
-                TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
-                    (ListLabels::from(signs::in_field("classification", text)).restrictions(), "its sensitivity label")
-                }
-                TextLocation::Margin => {
-                    let lines = text.split(['\n', '\t']).map(signs::in_cell);
-                    (ListLabels::from(lines.fold(signs::in_text(text), RestrictionSigns::and)), margin)
-                }
-                TextLocation::Property(name) => {
-                    (ListLabels::from(signs::in_field(name, text)).restrictions(), property)
-                }
-                // It is unknown which value a comment refers to, so its restrictions apply to the whole list.
-                _ => (ListLabels::from(signs::in_cell(text)).restrictions(), other),
-            };
-            if is_prose {
-                labels.add(ListLabels::from(in_prose(text)).restrictions());
+
+            // The publisher is told of the first strict label only.
+            let labels = find_metadata_labels(place, text, document.kind);
+            if labels.is_strict() && !self.has_named_restriction {
+                self.has_named_restriction = true;
+                event.report.notes.push(format!("{location} restricts the list: `{}`", printable(text.trim())));
             }
-            if labels.is_strict() && !std::mem::replace(&mut self.has_named_restriction, true) {
-                event.report.notes.push(format!("{place} restricts the list: `{}`", printable(text.trim())));
-            }
+
             event.label_all(labels);
             self.text.extend([text.as_str(), "\n"]);
         }
     }
+}
+
+/// Whether a property is Microsoft Purview's sensitivity label.
+fn is_sensitivity_label(property: &str) -> bool {
+    property.starts_with("MSIP_Label_") && property.ends_with("_Name")
+}
+
+fn describe_location(place: &TextLocation, kind: ListFileKind) -> &'static str {
+    match (place, kind) {
+        (TextLocation::Property(name), _) if is_sensitivity_label(name) => "its sensitivity label",
+        (TextLocation::Property(_), ListFileKind::Mail) => "a header of the mail",
+        (TextLocation::Property(_), ListFileKind::Records) => "a marking or description",
+        (TextLocation::Property(_), _) => "a document property",
+        (TextLocation::Margin, ListFileKind::Mail) => "the subject",
+        (TextLocation::Margin, ListFileKind::Records) => "a marking",
+        (TextLocation::Margin, _) => "a page header or footer",
+        (_, ListFileKind::Mail) => "hidden text of the mail",
+        (_, ListFileKind::Records) => "a comment",
+        _ => "a comment or text box",
+    }
+}
+
+/// Only a margin can give a list its label. Other metadata can only restrict it.
+fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) -> ListLabels {
+    let mut labels = match place {
+        TextLocation::Margin => {
+            let lines = text.split(['\n', '\t']).map(signs::in_cell);
+            ListLabels::from(lines.fold(signs::in_text(text), RestrictionSigns::and))
+        }
+        TextLocation::Property(name) => {
+            let field = if is_sensitivity_label(name) { "classification" } else { name };
+            ListLabels::from(signs::in_field(field, text)).restrictions()
+        }
+        // It is unknown which value a comment refers to, so its restrictions apply to the whole list.
+        TextLocation::Body | TextLocation::Comment => ListLabels::from(signs::in_cell(text)).restrictions(),
+    };
+
+    let is_prose = !matches!(place, TextLocation::Property(_)) || kind == ListFileKind::Records;
+    if is_prose {
+        labels.add(ListLabels::from(in_prose(text)).restrictions());
+    }
+    labels
 }

@@ -98,12 +98,14 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
     {
         return true;
     }
+
     let tokens: Vec<&str> =
         line.split_whitespace().filter(|token| ListValue::of(token, TypeHint::Any).is_none()).collect();
     let text = tokens.join(" ");
     let is_property = |key: &str| words(key).last().is_some_and(|last| is_in(PROPERTIES, last));
     let (key, rest) = key_and_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));
     let mut parts = rest.split([',', ';', '(', ')', '[', ']', '|', '–', '—']).flat_map(|part| part.split(" - "));
+
     // The name of the malware is often all of a title.
     let is_name = |part: &str| matches!(words(part).as_slice(), [word] if words(name).contains(word));
     is_heading(key, true)
@@ -120,31 +122,48 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
     if has_other_script || may_restrict(&text) {
         return false;
     }
-    let is_topic = |word: &String| is_in(TOPICS, word) || hint::is_topic(word) || signs::names_victim(word);
-    let is_known = |word: &String| {
+
+    let unknown: Vec<&str> = text.split([' ', '_']).filter(|token| !is_known_token(token)).collect();
+    if unknown.is_empty() {
+        return true;
+    }
+
+    // "Indicators for Austria" may be limiting the recipients.
+    let all_words = words(&text);
+    let names_audience = has_any(&all_words, "for") && !has_any(&all_words, "ioc iocs");
+    let ends_like_sentence = phrase.trim_end().ends_with(['.', '!', '?']);
+    if names_audience || ends_like_sentence {
+        return false;
+    }
+
+    (has_topic || all_words.iter().any(|word| is_topic_word(word))) && is_short_name(&unknown)
+}
+
+fn is_topic_word(word: &str) -> bool {
+    is_in(TOPICS, word) || hint::is_topic(word) || signs::names_victim(word)
+}
+
+fn is_known_token(token: &str) -> bool {
+    words(token).iter().all(|word| {
         word.starts_with(|c: char| c.is_ascii_digit())
             || is_in(GLUE, word)
             || is_in(PROPERTIES, word)
             || hint::is_neutral(word)
-            || is_topic(word)
+            || is_topic_word(word)
+    })
+}
+
+/// Whether the unknown words of a heading can be the name of a campaign or of malware.
+fn is_short_name(tokens: &[&str]) -> bool {
+    let is_name_part = |token: &&str| {
+        token.is_ascii() && !resembles_restriction(token) && (tokens.len() == 1 || token.contains(char::is_uppercase))
     };
-    let unknown: Vec<&str> = text.split([' ', '_']).filter(|token| !words(token).iter().all(is_known)).collect();
-    // "Indicators for Austria" may be limiting the recipients.
-    let all = words(&text);
-    let names_audience = has_any(&all, "for") && !has_any(&all, "ioc iocs");
-    let is_stamp = |token: &str| {
-        LIMITING_STEMS.iter().any(|stem| token.to_lowercase().starts_with(stem))
-            || !signs::in_cell(&token.to_uppercase()).is_empty()
-    };
-    let is_name = |token: &&str| {
-        token.is_ascii() && !is_stamp(token) && (unknown.len() == 1 || token.contains(char::is_uppercase))
-    };
-    unknown.is_empty()
-        || (has_topic || all.iter().any(is_topic))
-            && unknown.len() <= NAME_WORDS_MAX
-            && unknown.iter().all(is_name)
-            && !names_audience
-            && !phrase.trim_end().ends_with(['.', '!', '?'])
+    tokens.len() <= NAME_WORDS_MAX && tokens.iter().all(is_name_part)
+}
+
+fn resembles_restriction(token: &str) -> bool {
+    LIMITING_STEMS.iter().any(|stem| token.to_lowercase().starts_with(stem))
+        || !signs::in_cell(&token.to_uppercase()).is_empty()
 }
 
 /// Maximum words before the colon in `Command and control IP address: …`.

@@ -91,7 +91,7 @@ fn near(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
         }
         _ => IpNet::new(from, 64).is_ok_and(|network| network.contains(&to)),
     };
-    between(from, to).filter(|_| is_range)
+    if is_range { between(from, to) } else { None }
 }
 
 /// An address and a mask, or the first and last address of one network.

@@ -2,20 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use super::cell;
 use super::column::{ColumnChoice, ColumnMeaning};
-use super::entry::{ListValue, TypeAmbiguity};
+use super::entry::TypeAmbiguity;
 use super::event::{LabelScope, ListEventBuilder, ParsedRow};
 use super::hint::{self, TypeHint, words};
 use super::labels::{ListLabels, restricting};
 use super::layout::LineOutcome;
-use super::line::{self, ROLE_WORDS_MAX, is_comment, without_bullet};
+use super::line::{self, is_comment, without_bullet};
 use super::neighbours::TextKind;
 use super::prose::{self, key_and_value};
-use super::record::{Separator, is_decoration};
+use super::record::{Record, Separator, is_decoration};
 use super::report::NoteKind;
+use super::row_reader::{TableRow, parse_victims};
 use super::section::{self, SectionContext};
-use super::table::{self, Header, Table, TableRow};
-use super::{cell, date, handling};
+use super::table::{Header, Table};
+use super::text_line::{PHRASE_WORDS_MAX, TextLine};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 use crate::signs::{self, RestrictionSigns};
@@ -24,8 +26,6 @@ use crate::signs::{self, RestrictionSigns};
 pub(super) const LINES_MAX: usize = 2_000_000;
 /// Maximum tables per list. Inferring a table's columns costs as much as reading a few hundred rows.
 const TABLES_MAX: usize = 10_000;
-/// Maximum words in a phrase. A longer line is treated as a sentence.
-const PHRASE_WORDS_MAX: usize = 6;
 
 #[derive(Default)]
 pub(super) struct ListReader<'c> {
@@ -83,17 +83,22 @@ impl<'c> ListReader<'c> {
     ) -> Result<(), IntakeError> {
         let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
         self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines)?;
-        let signs = signs::by_line_of_list(text);
+        let signs_by_line = signs::by_line_of_list(text);
+
         name.clone_into(&mut self.name);
-        (self.section, self.previous) = (SectionContext::default(), PreviousLine::Blank);
+        self.section = SectionContext::default();
+        self.previous = PreviousLine::Blank;
         self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), LabelScope::Section);
         self.section.name(name);
-        let mut at = 0;
-        while let Some(rest @ [line, ..]) = lines.get(at..) {
-            let signs = signs.get(&at).copied().unwrap_or_default();
-            let cursor = LineCursor { number: at + 1, line: line.trim(), lines: rest, signs };
-            at += self.line(cursor, is_hidden(at + 1))?;
+
+        // A row with a quoted cell can take several lines.
+        let mut index = 0;
+        while let Some(rest @ [line, ..]) = lines.get(index..) {
+            let signs = signs_by_line.get(&index).copied().unwrap_or_default();
+            let cursor = LineCursor { number: index + 1, line: line.trim(), lines: rest, signs };
+            index += self.line(cursor, is_hidden(index + 1))?;
         }
+
         self.end_table();
         self.event.end_sheet();
         Ok(())
@@ -108,29 +113,26 @@ impl<'c> ListReader<'c> {
 
     /// Reads a line or multi-line row, and returns the number of lines consumed.
     fn line(&mut self, cursor: LineCursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
+        // A row of empty cells counts as a blank line.
         if cursor.line.chars().all(|c| c.is_whitespace() || ",;\"".contains(c)) {
             self.event.end_paragraph();
             self.previous = PreviousLine::Blank;
             return Ok(1);
         }
         if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
-            // `-- ` starts a mail signature. A bare `--` counts only in mail, since it also opens an AsciiDoc block.
-            if cursor.lines.first() == Some(&"-- ") || cursor.line == "--" && self.event.kind == TextKind::Mail {
-                self.begin_signature();
-            }
-            if cursor.line.starts_with("|=") {
-                self.end_table();
-            }
-            self.record(cursor, LineOutcome::Text, ListLabels::default());
+            self.read_decoration(cursor);
             return Ok(1);
         }
         if is_hidden {
             return self.hidden(cursor).map(|()| 1);
         }
+
         let is_comment = is_comment(cursor.line);
         if self.is_row(cursor) && !is_comment {
             return self.row(cursor);
         }
+
+        // The line is outside any table, but it may begin one.
         let row = if is_comment { None } else { line::read(cursor.line, self.hint()) };
         let may_be_table = !line::is_ad_block_rule(cursor.line);
         // IntelMQ's `feed.name` looks like a domain.
@@ -141,11 +143,24 @@ impl<'c> ListReader<'c> {
         if may_be_table && !is_comment && self.begin_table_without_header(cursor)? {
             return self.row(cursor);
         }
+
         match row {
             Some(row) => self.values(cursor, row)?,
             None => self.text(cursor)?,
         }
         Ok(1)
+    }
+
+    /// Reads a line of dashes or the like, which can begin a signature or end an AsciiDoc table.
+    fn read_decoration(&mut self, cursor: LineCursor<'_>) {
+        // `-- ` starts a mail signature. A bare `--` counts only in mail, since it also opens an AsciiDoc block.
+        if cursor.lines.first() == Some(&"-- ") || cursor.line == "--" && self.event.kind == TextKind::Mail {
+            self.begin_signature();
+        }
+        if cursor.line.starts_with("|=") {
+            self.end_table();
+        }
+        self.record(cursor, LineOutcome::Text, ListLabels::default());
     }
 
     fn begin_signature(&mut self) {
@@ -185,6 +200,7 @@ impl<'c> ListReader<'c> {
                 && !self.is_interrupted
                 && (line.starts_with('"') || begins_with_value());
         }
+
         let is_strict =
             self.is_interrupted || table.separator == Separator::Spaces && !table.has(ColumnMeaning::Victim);
         let fits = || {
@@ -196,49 +212,77 @@ impl<'c> ListReader<'c> {
         !is_strict || fits()
     }
 
+    /// Reads a row of the current table, and returns the number of lines that it takes.
     fn row(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
         let Some(table) = &mut self.table else { return Ok(1) };
         let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
-        let TableRow { mut row, unread } = table.row(&record.cells, &self.section);
+        let parsed = table.row(&record.cells, &self.section);
+
+        // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
         let has_only_names =
-            row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
+            parsed.row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
         let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
         let is_fresh = self.previous != PreviousLine::Row;
         if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
             return Ok(1);
         }
-        let line = self.event.report.at(cursor.number);
-        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
+
         // Do not mistake a heading or footer for an entry in a column of names.
+        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
         let is_text = || !ListLabels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
         let is_heading = has_only_names && filled.len() == 1 && is_text();
-        if row.entries.is_empty() || is_heading {
-            match filled.as_slice() {
-                [title] if unread.is_none() || is_heading || !title.contains('.') => {
-                    let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
-                    let signs = if is_plain_prose { cursor.signs } else { signs };
-                    self.text(LineCursor { line: title, signs, ..cursor })?;
-                    self.is_interrupted = false;
-                }
-                _ if unread.is_none() && record.cells.first().is_some_and(|it| TypeHint::of_type(it).is_some()) => {
-                    self.heading(cursor, signs, LabelScope::Open, self.outcome_of_text(cursor.line, signs));
-                }
-                [title, ..] if signs::names_victim(title) => {
-                    self.section.title(title);
-                    self.heading(cursor, signs, LabelScope::Section, self.outcome_of_text(cursor.line, signs));
-                }
-                _ => {
-                    self.other_lines += 1;
-                    self.heading(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
-                }
-            }
-            // The further lines of a quoted cell.
-            for cell in filled.iter().filter(|cell| filled.len() > 1 && cell.contains('\n')) {
+
+        if !parsed.row.entries.is_empty() && !is_heading {
+            self.add_table_row(cursor, &record, parsed)?;
+        } else if let [title] = filled.as_slice()
+            && (parsed.unread.is_none() || is_heading || !title.contains('.'))
+        {
+            // A lone cell is read like a line outside the table, but does not end the table.
+            let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
+            let signs = if is_plain_prose { cursor.signs } else { signs };
+            self.text(LineCursor { line: title, signs, ..cursor })?;
+            self.is_interrupted = false;
+        } else {
+            self.read_row_without_values(cursor, &record, &parsed, signs);
+        }
+        Ok(record.lines)
+    }
+
+    /// Reads a row that has a type but no value, heads a section of victims, or is not understood.
+    fn read_row_without_values(
+        &mut self,
+        cursor: LineCursor<'_>,
+        record: &Record,
+        parsed: &TableRow,
+        signs: RestrictionSigns,
+    ) {
+        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
+        if parsed.unread.is_none() && record.cells.first().is_some_and(|cell| TypeHint::of_type(cell).is_some()) {
+            self.heading(cursor, signs, LabelScope::Open, self.outcome_of_text(cursor.line, signs));
+        } else if let Some(title) = filled.first()
+            && signs::names_victim(title)
+        {
+            self.section.title(title);
+            self.heading(cursor, signs, LabelScope::Section, self.outcome_of_text(cursor.line, signs));
+        } else {
+            self.other_lines += 1;
+            self.heading(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
+        }
+
+        // Only the row's first line was reported, so also show the cells that go on in further lines.
+        if filled.len() > 1 {
+            let line = self.event.report.at(cursor.number);
+            for cell in filled.iter().filter(|cell| cell.contains('\n')) {
                 self.event.report.unread_cell(line, cell);
             }
-            return Ok(record.lines);
         }
+    }
+
+    /// Adds the values of a table row to the event, and reports a cell that was left out.
+    fn add_table_row(&mut self, cursor: LineCursor<'_>, record: &Record, parsed: TableRow) -> Result<(), IntakeError> {
+        let TableRow { mut row, unread } = parsed;
+        let line = self.event.report.at(cursor.number);
         if let Some(cell) = unread {
             let what = "has a cell that is not understood and not shared";
             self.event.report.note(NoteKind::Partial, line, what, &cell);
@@ -246,6 +290,7 @@ impl<'c> ListReader<'c> {
                 self.event.report.unread_line(line, &cell);
             }
         }
+
         // "Legitimate apps that were modified" can head a table with the column "Malware hash".
         let is_hostile = self.table.iter().flat_map(|table| &table.columns).any(|column| column.is_hostile);
         row.is_benign |= self.section.is_benign && !is_hostile;
@@ -253,26 +298,31 @@ impl<'c> ListReader<'c> {
             // A lone value below a wide table may be a contact address in the footer.
             row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
         }
+
         self.add(cursor, row)?;
         self.previous = PreviousLine::Row;
-        Ok(record.lines)
+        Ok(())
     }
 
     /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
     fn begin_table(&mut self, cursor: LineCursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
         let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
-        if let Some(table) = self.table.as_ref().filter(|_| !self.is_interrupted) {
+        if !self.is_interrupted
+            && let Some(table) = &self.table
+        {
             let has_rows = table.filled.contains(&true);
             let is_better = header.known > table.known || header.names_victims && header.known > 1;
             if !(is_better || is_fresh && has_rows && header.known >= table.known.min(1)) {
                 return Ok(false);
             }
         }
+
         let too_many = || IntakeError::more_than(TABLES_MAX, "tables");
         self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
         let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
         self.set_table(table);
         self.section.is_signature &= header.known < 2;
+
         let line = self.event.report.at(cursor.number);
         header.unread().for_each(|cell| self.event.report.unread_cell(line, cell));
         self.heading(cursor, header.signs(), LabelScope::Section, LineOutcome::Header);
@@ -288,8 +338,9 @@ impl<'c> ListReader<'c> {
             return Ok(false);
         }
         self.searches_left -= 1;
-        let table = Table::without_header(cursor.lines, self.choices)?;
-        Ok(table.map(|table| self.set_table(table)).is_some())
+        let Some(table) = Table::without_header(cursor.lines, self.choices)? else { return Ok(false) };
+        self.set_table(table);
+        Ok(true)
     }
 
     fn set_table(&mut self, table: Table) {
@@ -297,12 +348,15 @@ impl<'c> ListReader<'c> {
         let choices = self.choices;
         let is_used = |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.is_for(at, &it.header));
         self.unused_choices.retain(|at| !choices.get(*at).is_some_and(is_used));
+
         if !table.columns.iter().any(|column| column.meaning.has_values()) {
             let open =
                 table.columns.iter().filter(|column| column.decided_by == "unknown" && !column.header.is_empty());
             self.candidates = open.map(|column| format!("`{}`", printable(&column.header))).collect();
         }
-        (self.table, self.is_interrupted) = (Some(table), false);
+
+        self.table = Some(table);
+        self.is_interrupted = false;
     }
 
     fn end_table(&mut self) {
@@ -315,8 +369,12 @@ impl<'c> ListReader<'c> {
     }
 
     fn values(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
-        let key = key_and_value(without_bullet(cursor.line)).filter(|_| !cell::is_values(cursor.line));
-        if self.section.is_of_victims() && !key.is_some_and(|(key, _)| hint::is_hostile(&words(key))) {
+        // The colon in an IPv6 address, or before a port, does not make a key.
+        let key = match key_and_value(without_bullet(cursor.line)) {
+            Some((key, _)) if !cell::is_values(cursor.line) => Some(key),
+            _ => None,
+        };
+        if self.section.is_of_victims() && !key.is_some_and(|key| hint::is_hostile(&words(key))) {
             row.mark_as_victims();
         }
         row.is_benign |= self.section.is_benign;
@@ -328,72 +386,70 @@ impl<'c> ListReader<'c> {
         Ok(())
     }
 
-    /// A heading, a comment, prose, or a value that is not understood.
+    /// Reads a line without values: applies its labels and date, and what it says about the values around it.
     fn text(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
-        // Spreadsheets fill a title row with separators.
-        let line = cursor.line.trim_matches([',', ';', '"', '\t', ' ']);
-        let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
-        let mut signs = cursor.signs;
-        if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !line.to_ascii_lowercase().contains("tlp") {
-            signs = signs::in_cell(line.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));
-        }
-        let field = key_and_value(without_bullet(line)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
-        if let Some((key, value)) =
-            line.split_once([',', ';', '\t']).filter(|(key, _)| signs::field_kind(key).is_some())
-        {
-            signs = signs.and(signs::in_field(key, value.trim_matches([',', ';', '"', '\t', ' '])));
-        }
-        let stated = field.and_then(|(key, value)| handling::in_line(key, value));
-        signs = signs.and(stated.unwrap_or_default());
-        let has_value = line.split_whitespace().take(100).any(|word| {
-            ListValue::of(word, TypeHint::Any)
-                .is_some_and(|it| it.is_for_detection() && it.type_name != "url" || it.is_defanged)
-        });
-        let is_mistyped = word_count == 1 && line.contains(|c: char| c.is_ascii_digit()) && line.len() > 8;
-        let is_title = section::is_title(line) && !is_mistyped;
-        let is_marked = is_comment(cursor.line) || section::depth(line) > 0 || line.ends_with(':');
-        let is_known = line::is_of_hosts_file(line) || is_title && self.section.title(line);
-        if !is_title {
-            self.section.prose(line);
-        }
-        self.other_lines += usize::from(!is_marked && !is_known && signs.is_empty());
+        let line = TextLine::parse(cursor.line, cursor.signs);
         let follows_value = matches!(self.previous, PreviousLine::Value | PreviousLine::Field);
-        let time = date::leading(line);
-        let is_lost_value = has_value || is_mistyped && time.is_none() || !line.contains(char::is_alphanumeric);
-        let outcome = match () {
-            () if stated.is_some() && signs.tlp.is_none() => LineOutcome::Text,
-            () if line::is_of_hosts_file(line) || line::is_ad_block_rule(line) => LineOutcome::Text,
-            () if is_lost_value && !is_marked && !is_known && signs.is_empty() => LineOutcome::NotUnderstood,
-            () => self.outcome_of_text(line, signs),
-        };
+        let outcome = self.interpret_text_line(&line);
+
         // A date at the start of a sentence refers to some event and not to the list, unless the sentence is the title.
-        if let Some(time) = time.filter(|_| outcome == LineOutcome::Text || cursor.number == 1) {
+        if let Some(time) = line.date
+            && (outcome == LineOutcome::Text || cursor.number == 1)
+        {
             self.event.date(time, follows_value);
         }
-        if prose::is_closing(line) {
+        self.update_text_kind(cursor, &line, outcome);
+        self.heading(cursor, line.signs, self.reach(cursor, line.text, line.signs), outcome);
+
+        // A title interrupts a table if a blank line or markup sets it apart.
+        let is_set_apart = self.previous == PreviousLine::Blank
+            || (line.has_markup && !is_comment(cursor.line))
+            || section::depth(line.text) > 1;
+        self.is_interrupted |= line.is_title && is_set_apart;
+        self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
+
+        // `Key: value` can name a victim, or call the file above it harmless.
+        let Some((key, value)) = line.field else { return Ok(()) };
+        if line.signs.victim && signs::names_victim(key) {
+            self.section.victim();
+            self.event.add_victims(parse_victims(value))?;
+        } else if follows_value && hint::is_benign(&words(value)) {
+            self.event.mark_last_digest_benign();
+        }
+        Ok(())
+    }
+
+    /// Applies a line to the current section as a heading or as prose, and decides whether it is understood.
+    fn interpret_text_line(&mut self, line: &TextLine<'_>) -> LineOutcome {
+        let is_hosts_entry = line::is_of_hosts_file(line.text);
+        let mut is_recognised = is_hosts_entry;
+        if !line.is_title {
+            self.section.prose(line.text);
+        } else if !is_hosts_entry {
+            is_recognised = self.section.title(line.text);
+        }
+
+        let is_unexplained = !line.has_markup && !is_recognised && line.signs.is_empty();
+        self.other_lines += usize::from(is_unexplained);
+
+        if (line.states_handling && line.signs.tlp.is_none()) || is_hosts_entry || line::is_ad_block_rule(line.text) {
+            LineOutcome::Text
+        } else if is_unexplained && line.may_have_unread_value() {
+            LineOutcome::NotUnderstood
+        } else {
+            self.outcome_of_text(line.text, line.signs)
+        }
+    }
+
+    /// Notices that the values stand in a mail or among prose.
+    fn update_text_kind(&mut self, cursor: LineCursor<'_>, line: &TextLine<'_>, outcome: LineOutcome) {
+        if prose::is_closing(line.text) {
             self.begin_signature();
-        } else if prose::is_greeting(line) {
+        } else if prose::is_greeting(line.text) {
             self.section.is_signature = false;
             self.event.kind = TextKind::Mail;
-        } else if outcome == LineOutcome::NotUnderstood && word_count > 2 && !is_comment(cursor.line) {
+        } else if outcome == LineOutcome::NotUnderstood && line.word_count > 2 && !is_comment(cursor.line) {
             self.event.kind = self.event.kind.max(TextKind::Prose);
-        }
-        self.heading(cursor, signs, self.reach(cursor, line, signs), outcome);
-        self.is_interrupted |= is_title
-            && (self.previous == PreviousLine::Blank
-                || is_marked && !is_comment(cursor.line)
-                || section::depth(line) > 1);
-        self.previous = if follows_value && field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
-        match field {
-            Some((key, name)) if signs.victim && signs::names_victim(key) => {
-                self.section.victim();
-                self.event.add_victims(table::victim(name))
-            }
-            Some((_, description)) if follows_value && hint::is_benign(&words(description)) => {
-                self.event.mark_last_digest_benign();
-                Ok(())
-            }
-            _ => Ok(()),
         }
     }
 
@@ -409,15 +465,18 @@ impl<'c> ListReader<'c> {
         let is_attached = !matches!(self.previous, PreviousLine::Blank | PreviousLine::Text);
         let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
         let is_indented = cursor.lines.first().is_some_and(|raw| without_bullet(raw.trim_start()).len() < raw.len());
-        match () {
-            () if signs.is_about_document => LabelScope::List,
-            () if is_section => LabelScope::Section,
+
+        if signs.is_about_document {
+            LabelScope::List
+        } else if is_section {
+            LabelScope::Section
+        } else if signs.label.is_none() && word_count > PHRASE_WORDS_MAX {
             // A restriction in a sentence could refer to any part of the list.
-            () if signs.label.is_none() && word_count > PHRASE_WORDS_MAX => LabelScope::List,
-            () if is_attached && (is_last || is_indented || self.previous == PreviousLine::Field) => {
-                LabelScope::Paragraph
-            }
-            () => LabelScope::Open,
+            LabelScope::List
+        } else if is_attached && (is_last || is_indented || self.previous == PreviousLine::Field) {
+            LabelScope::Paragraph
+        } else {
+            LabelScope::Open
         }
     }
 
@@ -431,10 +490,12 @@ impl<'c> ListReader<'c> {
             Some(table) => Some(table.row(&cells, &self.section).row),
             None => line::read(cursor.line, self.section.hint()),
         };
+
         if let Some(row) = row.filter(|row| !row.entries.is_empty()) {
             self.record(cursor, LineOutcome::Hidden, row.signs.into());
             return self.event.add_hidden(row);
         }
+
         let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
         self.section.title(cursor.line);
         if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
@@ -444,9 +505,9 @@ impl<'c> ListReader<'c> {
         Ok(())
     }
 
-    fn heading(&mut self, cursor: LineCursor<'_>, signs: RestrictionSigns, reach: LabelScope, outcome: LineOutcome) {
+    fn heading(&mut self, cursor: LineCursor<'_>, signs: RestrictionSigns, scope: LabelScope, outcome: LineOutcome) {
         let labels = ListLabels::from(signs);
-        self.event.heading(labels, if signs.is_about_document { LabelScope::List } else { reach });
+        self.event.heading(labels, if signs.is_about_document { LabelScope::List } else { scope });
         if labels.holds(ListLabels::default()) {
             let line = self.event.report.at(cursor.number);
             let what = "may be a restriction, so the values wait for review";

@@ -99,39 +99,64 @@ enum QuotingError {
     ClosedInsideCell,
 }
 
-/// RFC 4180, with spaces around cells, and quotation marks inside a cell of one line.
+/// Parses the CSV row that begins in the first of `lines`. A quoted cell can continue in the others.
+///
+/// Beyond RFC 4180, it allows spaces around cells, and quotation marks inside a cell of one line.
 fn quoted(lines: &[&str], separator: char) -> Result<Record, QuotingError> {
     let is_padding = |c: char| c.is_whitespace() && c != separator;
     let mut record = Record { cells: Vec::new(), lines: 1 };
     let mut rest = *lines.first().unwrap_or(&"");
+
     loop {
+        // The last cell that is allowed takes the rest of the line.
+        if record.cells.len() + 1 == COLUMNS_MAX {
+            record.cells.push(rest.trim().to_owned());
+            return Ok(record);
+        }
+
         let mut cell = String::new();
         let first_line = record.lines;
-        let is_last = record.cells.len() + 1 == COLUMNS_MAX;
-        if let Some(mut inside) = rest.trim_start_matches(is_padding).strip_prefix('"').filter(|_| !is_last) {
-            rest = loop {
-                let Some((text, after)) = inside.split_once('"') else {
-                    cell.extend([inside, "\n"]);
-                    inside = lines.get(record.lines).ok_or(QuotingError::Unclosed)?;
-                    record.lines += 1;
-                    continue;
-                };
-                cell.push_str(text);
-                let Some(after) = after.strip_prefix('"') else { break after };
-                cell.push('"');
-                inside = after;
-            };
+        if let Some(inside) = rest.trim_start_matches(is_padding).strip_prefix('"') {
+            (cell, rest) = read_quoted_text(inside, lines, &mut record.lines)?;
         }
-        let (text, after) = rest.split_once(separator).filter(|_| !is_last).map_or((rest, None), |(a, b)| (a, Some(b)));
-        if record.lines > first_line && !text.trim().is_empty() {
+
+        let (unquoted, next_cells) = match rest.split_once(separator) {
+            Some((unquoted, next_cells)) => (unquoted, Some(next_cells)),
+            None => (rest, None),
+        };
+        if record.lines > first_line && !unquoted.trim().is_empty() {
             return Err(QuotingError::ClosedInsideCell);
         }
-        cell.push_str(text);
+        cell.push_str(unquoted);
         record.cells.push(cell.trim().to_owned());
-        match after {
-            Some(after) => rest = after,
+
+        match next_cells {
+            Some(next_cells) => rest = next_cells,
             None => return Ok(record),
         }
+    }
+}
+
+/// Reads up to the closing quotation mark, taking further lines as needed. Returns the text and what follows the mark.
+fn read_quoted_text<'l>(
+    mut inside: &'l str,
+    lines: &[&'l str],
+    lines_used: &mut usize,
+) -> Result<(String, &'l str), QuotingError> {
+    let mut cell = String::new();
+    loop {
+        let Some((text, after_mark)) = inside.split_once('"') else {
+            cell.extend([inside, "\n"]);
+            inside = lines.get(*lines_used).ok_or(QuotingError::Unclosed)?;
+            *lines_used += 1;
+            continue;
+        };
+        cell.push_str(text);
+
+        // Two quotation marks stand for one.
+        let Some(after_pair) = after_mark.strip_prefix('"') else { return Ok((cell, after_mark)) };
+        cell.push('"');
+        inside = after_pair;
     }
 }
 
@@ -153,6 +178,7 @@ fn continued(lines: &[&str], width: usize) -> Record {
     if single.cells.len() >= width || first.ends_with(['|', '│']) {
         return single;
     }
+
     let mut text = first.to_owned();
     for (count, line) in (2..).zip(lines.iter().skip(1).take(ROW_LINES_MAX).map(|line| line.trim())) {
         if line.starts_with("|=") || line.starts_with(['=', '#']) {

@@ -147,6 +147,7 @@ impl ListReport {
         self.lines.iter().filter(|(_, outcome, _)| is_counted(*outcome)).count()
     }
 
+    /// Returns the layout of the list, and the notes for its publisher.
     pub(super) fn finish(mut self) -> (ListLayout, Vec<String>) {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";
         let name = |column: &ColumnUse| match column.name.as_str() {
@@ -155,12 +156,19 @@ impl ListReport {
         };
         let names = self.columns.iter().filter(is_unknown).map(name).collect::<Vec<_>>().join(", ");
         let mut notes = std::mem::take(&mut self.notes);
-        notes.extend((!names.is_empty()).then(|| format!("columns that are not shared: {names}")));
+        if !names.is_empty() {
+            notes.push(format!("columns that are not shared: {names}"));
+        }
         notes.extend(self.quoted.concat());
+
+        // Only the first few lines were quoted. List the others by number.
         let skipped = self.lines.iter().filter(|(_, outcome, _)| *outcome == LineOutcome::NotUnderstood);
         let further = self.runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
         let further = further.iter().map(LineRun::place).collect::<Vec<_>>().join(", ");
-        notes.extend((!further.is_empty()).then(|| format!("also not understood and not shared: lines {further}")));
+        if !further.is_empty() {
+            notes.push(format!("also not understood and not shared: lines {further}"));
+        }
+
         let lines = self.runs(&self.lines, |_, _| true);
         let Self { columns, unread, unread_omitted, undated, .. } = self;
         (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)

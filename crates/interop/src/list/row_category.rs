@@ -11,35 +11,50 @@ const MALWARE_KINDS: &str = "backdoor ransomware";
 
 /// The role of a row's hosts. In an abuse report, the default is [`HostRole::Unknown`].
 pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<HostRole> {
-    let all = || columns.iter().zip(cells).map(|(column, cell)| (column, cell.as_str()));
-    let categories = || all().filter(|(column, _)| column.is_category).map(|(_, cell)| cell);
-    let remarks = || {
-        let is_remark = |column: &Column| {
-            matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type)
-        };
-        all().filter(move |(column, _)| is_remark(column)).map(|(_, cell)| cell)
-    };
-    let has_address = || all().any(|(column, cell)| column.meaning.has_values() && super::cell::is_address(cell));
-    let counts = |cell: &str| {
-        is_abuse_report || !is_in(if has_address() { MALWARE_KINDS } else { AMBIGUOUS }, &cell.to_lowercase())
-    };
-    if categories().any(|cell| read(cell) == Some(HostRole::Victim) && counts(cell))
-        || remarks().any(is_of_victims) && has_address()
-    {
+    let mut categories = Vec::new();
+    let mut remarks = Vec::new();
+    for (column, cell) in columns.iter().zip(cells) {
+        if column.is_category {
+            categories.push(cell.as_str());
+        }
+        if matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type) {
+            remarks.push(cell.as_str());
+        }
+    }
+
+    // Any sign of a victim wins. Outside abuse reports, a word such as "backdoor" may only name the malware.
+    for category in &categories {
+        if read(category) == Some(HostRole::Victim) && (is_abuse_report || !may_name_malware(category, columns, cells))
+        {
+            return Some(HostRole::Victim);
+        }
+    }
+    if remarks.iter().any(|remark| is_of_victims(remark)) && has_address(columns, cells) {
         return Some(HostRole::Victim);
     }
     if !is_abuse_report {
         return None;
     }
-    let stated = match categories().next() {
-        Some(_) => categories().filter_map(read).find(|source| *source != HostRole::Unknown),
-        None => remarks().filter(|cell| !cell.contains(['.', ':'])).find_map(read),
+
+    let stated = if categories.is_empty() {
+        remarks.into_iter().filter(|remark| !remark.contains(['.', ':'])).find_map(read)
+    } else {
+        categories.into_iter().filter_map(read).find(|role| *role != HostRole::Unknown)
     };
     Some(stated.unwrap_or(HostRole::Unknown))
 }
 
-pub(super) fn apply(source: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
-    match source {
+fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> bool {
+    let malware_words = if has_address(columns, cells) { MALWARE_KINDS } else { AMBIGUOUS };
+    is_in(malware_words, &category.to_lowercase())
+}
+
+fn has_address(columns: &[Column], cells: &[String]) -> bool {
+    columns.iter().zip(cells).any(|(column, cell)| column.meaning.has_values() && super::cell::is_address(cell))
+}
+
+pub(super) fn apply(role: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
+    match role {
         _ if column.is_hostile => entry,
         // Treat the hash as victim data: sharing it would export the row's comment, and a certificate hash identifies its host.
         HostRole::Victim if is_abuse_report && entry.is_digest() => ListValue { type_name: "target-external", ..entry },

@@ -40,23 +40,28 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
     if lines.len() > LINES_MAX {
         return Err(IntakeError::new(format!("it has more than {LINES_MAX} lines"), "split the file"));
     }
+
     let is_blank = |line: &str| line.trim().is_empty() || line.starts_with("# ") || line.starts_with("```");
     let filled = (1..).zip(lines.iter().copied()).filter(|(_, line)| !is_blank(line));
     let Some((separator, header)) = find_header(filled.clone(), is_heading) else {
         let rows = filled.map(|(line, text)| Row { line, cells: vec![text.trim().to_owned()] });
         return Ok(TableRows { header: None, rows: rows.collect() });
     };
+
     let mut rows = Vec::new();
-    let mut done = header.line;
+    let mut lines_read = header.line;
     let width = header.cells.len();
-    while let Some(rest @ [first, ..]) = lines.get(done..) {
-        let line = done + 1;
+    while let Some(rest @ [first, ..]) = lines.get(lines_read..) {
+        let line = lines_read + 1;
         if is_blank(first) {
-            done += 1;
+            lines_read += 1;
             continue;
         }
+
         let record = Separator::Character(separator).record(rest, line, width)?;
-        done += record.lines;
+        lines_read += record.lines;
+
+        // Spreadsheets pad rows with empty cells, which do not count as too many.
         let mut cells: Vec<String> = record.cells.iter().map(|cell| unguard(cell)).collect();
         while cells.len() > width && cells.pop_if(|cell| cell.is_empty()).is_some() {}
         if cells.len() > width {
@@ -79,6 +84,7 @@ fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
         let sheets = workbook::read(&file).map_err(with_hint)?.sheets;
         return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map(|sheet| sheet.text).unwrap_or_default());
     }
+
     let bytes = decode(file, bytes_max).map_err(with_hint)?;
     let text = match LegacyText::of(&bytes).map(|legacy| legacy.detect()) {
         None => String::from_utf8_lossy(&bytes),
@@ -104,7 +110,8 @@ fn find_header<'t>(
             let cells = Separator::Character(separator).split(text);
             let known = cells.iter().filter(|cell| is_heading(cell.as_str())).count();
             if known > most {
-                (best, most) = (Some((separator, Row { line, cells })), known);
+                best = Some((separator, Row { line, cells }));
+                most = known;
             }
         }
         most = most.max(1);

@@ -64,33 +64,33 @@ impl SectionContext {
         let words = words(line);
         let depth = depth(line);
         let topic = TypeHint::topic(&words);
-        // `MD5` below `JA3` or `Benign files` only adds to that heading.
-        let is_subheading = !self.has_content || TypeHint::named(&words) == Some(TypeHint::Digest) && words.len() == 1;
-        let keeps_hint = match topic {
-            None | Some(TypeHint::Any) => !self.has_content && self.hint != TypeHint::Reference,
-            Some(TypeHint::Digest) => {
-                !self.has_content && matches!(self.hint, TypeHint::Certificate | TypeHint::Type(_))
-            }
-            Some(_) => false,
-        };
-        if !keeps_hint {
-            self.hint = topic.unwrap_or_default();
-        }
         let is_hostile = hint::is_hostile(&words);
+        self.update_type_hint(topic);
+
+        // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
+        let is_subheading =
+            !self.has_content || (TypeHint::named(&words) == Some(TypeHint::Digest) && words.len() == 1);
+        self.is_benign = hint::is_benign(&words) || (self.is_benign && is_subheading && !is_hostile);
         self.is_of_attackers = category::names_attackers(&words)
             || self.is_of_attackers && is_subheading && TypeHint::named(&words).is_some();
-        // A signature can say "Malware analyst" and "Website:".
-        let is_list_heading =
-            is_hostile || topic.is_some() && words.last().is_some_and(|last| last.ends_with('s') && last != "address");
-        self.is_signature &= !(is_list_heading && (line.ends_with(':') || depth > 0));
-        self.is_benign = hint::is_benign(&words) || self.is_benign && is_subheading && !is_hostile;
+
+        // A signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
+        let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
+        let is_list_heading = is_hostile || (topic.is_some() && is_plural);
+        if is_list_heading && (line.ends_with(':') || depth > 0) {
+            self.is_signature = false;
+        }
+
+        // A section of victims ends at a heading about the attacker, or at one that is not its subheading.
         if let Some(victims) = &mut self.victims {
             let has_subheadings = *victims.has_subheadings.get_or_insert(true);
             let is_peer = depth > 1 && depth <= victims.depth;
-            if is_hostile || is_peer || topic.is_some() && !has_subheadings && depth <= victims.depth {
+            let is_new_topic = topic.is_some() && !has_subheadings && depth <= victims.depth;
+            if is_hostile || is_peer || is_new_topic {
                 self.victims = None;
             }
         }
+
         // A wrapped sentence is not a victim heading: "These are the URLs that receive data about the" / "compromised system:".
         let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
         let names_victims = signs::names_victim(line)
@@ -99,9 +99,22 @@ impl SectionContext {
         if names_victims {
             self.victims = Some(VictimHeading { depth, has_subheadings: None });
         }
+
         self.expects_link = topic.is_none() && line.ends_with(':') && has_any(&words, REPORT_WORDS);
         self.has_content = false;
         topic.is_some() || names_victims || self.is_benign
+    }
+
+    /// Takes the type that a heading mentions, unless a heading directly above it was more specific.
+    fn update_type_hint(&mut self, topic: Option<TypeHint>) {
+        let is_less_specific = match topic {
+            None | Some(TypeHint::Any) => self.hint != TypeHint::Reference,
+            Some(TypeHint::Digest) => matches!(self.hint, TypeHint::Certificate | TypeHint::Type(_)),
+            Some(_) => false,
+        };
+        if self.has_content || !is_less_specific {
+            self.hint = topic.unwrap_or_default();
+        }
     }
 
     /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
@@ -130,7 +143,11 @@ impl SectionContext {
     }
 
     pub(super) fn content(&mut self) {
-        (self.has_content, self.expects_link, self.announces_urls) = (true, false, false);
-        self.victims.iter_mut().for_each(|victims| _ = victims.has_subheadings.get_or_insert(false));
+        self.has_content = true;
+        self.expects_link = false;
+        self.announces_urls = false;
+        if let Some(victims) = &mut self.victims {
+            victims.has_subheadings.get_or_insert(false);
+        }
     }
 }

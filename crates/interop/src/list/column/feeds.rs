@@ -12,55 +12,69 @@ const OTHER_DATES: &str = "after before birth compilation compile compiled creat
 pub(in crate::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>]) -> bool {
     let has_header = |list: &str| columns.iter().any(|column| has_any(&column.words, list));
     let has_cells = |is: &dyn Fn(&str) -> bool| (0..columns.len()).any(|at| most(sample, at, is));
-    let is_as_number = |cell: &str| {
-        let number = cell.strip_prefix("AS").and_then(|rest| rest.split_whitespace().next());
-        number.is_some_and(|number| number.parse::<u32>().is_ok())
-    };
+
+    // Some tables give themselves away by their format, or by the categories in them.
+    let is_n6 = has_header("category") && has_header("fqdn") && has_header("ip address");
+    let is_intelmq =
+        columns.iter().any(|column| column.header.starts_with("source.") || column.words == ["classification", "type"]);
+    if is_n6 || is_intelmq || has_victim_category(columns, sample) {
+        return true;
+    }
+
     // Team Cymru's bulk format has no header: `64500 | 192.0.2.1 | … | EXAMPLE-NET, AT`.
-    let is_as_name = |cell: &str| {
-        cell.rsplit_once(", ")
-            .is_some_and(|(_, country)| country.len() == 2 && country.bytes().all(|c| c.is_ascii_uppercase()))
-    };
     let is_bulk = has_cells(&|cell| cell.parse::<u32>().is_ok()) && has_cells(&is_as_name);
     let has_as_numbers = is_bulk || columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
+
+    // A sinkhole's log names the malware and both ends of each connection.
     let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == ColumnMeaning::Victim);
     let is_sinkhole_log = has_header("malware botnet family")
         && networks().any(Column::is_destination)
         && networks().any(|column| !column.is_destination());
-    let lists_victims = |(at, column): (usize, &Column)| {
-        column.is_category && cells(sample, at).any(|cell| category::is_of_victims(cell))
-    };
-    let is_n6 = has_header("category") && has_header("fqdn") && has_header("ip address");
-    let is_intelmq =
-        columns.iter().any(|column| column.header.starts_with("source.") || column.words == ["classification", "type"]);
-    is_n6
-        || is_intelmq
-        || columns.iter().enumerate().any(lists_victims)
-        || (has_as_numbers || is_sinkhole_log || has_header("bot sinkhole") || has_header(SCAN_HEADERS))
-            && has_cells(&cell::is_address)
+
+    let describes_hosts = has_as_numbers || is_sinkhole_log || has_header("bot sinkhole") || has_header(SCAN_HEADERS);
+    describes_hosts && has_cells(&cell::is_address)
+}
+
+fn has_victim_category(columns: &[Column], sample: &[Vec<String>]) -> bool {
+    let categories = columns.iter().enumerate().filter(|(_, column)| column.is_category);
+    categories.flat_map(|(index, _)| cells(sample, index)).any(|cell| category::is_of_victims(cell))
+}
+
+fn is_as_number(cell: &str) -> bool {
+    let number = cell.strip_prefix("AS").and_then(|rest| rest.split_whitespace().next());
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
+}
+
+/// Whether a cell ends with a country code, as in `EXAMPLE-NET, AT`.
+fn is_as_name(cell: &str) -> bool {
+    let Some((_, country)) = cell.rsplit_once(", ") else { return false };
+    country.len() == 2 && country.bytes().all(|byte| byte.is_ascii_uppercase())
 }
 
 /// Finds categories and dates under other headers, or under none.
 pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<String>]) {
     let has_category = columns.iter().any(|column| column.is_category);
-    let has_date = columns
-        .iter()
-        .any(|it| matches!(it.meaning, ColumnMeaning::Date | ColumnMeaning::FirstSeen | ColumnMeaning::LastSeen));
-    for (at, column) in columns.iter_mut().enumerate() {
+    let has_date = columns.iter().any(|column| {
+        matches!(column.meaning, ColumnMeaning::Date | ColumnMeaning::FirstSeen | ColumnMeaning::LastSeen)
+    });
+
+    for (index, column) in columns.iter_mut().enumerate() {
         let is_unknown = column.decided_by == "unknown";
         let is_category = |cell: &str| category::read(cell).is_some() && !cell::is_values(cell);
         if column.is_label_field {
+            // A column called `Classification` can hold kinds of threat as well as labels.
             column.is_category = handling::may_classify_threats(&column.words)
-                && cells(sample, at).any(|cell| handling::is_threat(cell));
+                && cells(sample, index).any(|cell| handling::is_threat(cell));
         } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
             // A `source` or `feed` called "honeypot" says who saw the host.
             let is_origin = has_any(&column.words, "source feed origin sensor");
             column.is_category =
-                most(sample, at, &|cell| if is_origin { category::is_of_victims(cell) } else { is_category(cell) });
+                most(sample, index, &|cell| if is_origin { category::is_of_victims(cell) } else { is_category(cell) });
         }
+
         // `Data` is the date in several languages.
         let may_be_date = (is_unknown || column.words == ["data"]) && !has_date && !has_any(&column.words, OTHER_DATES);
-        if may_be_date && most(sample, at, &|cell| date::recognise(cell).is_some()) {
+        if may_be_date && most(sample, index, &|cell| date::recognise(cell).is_some()) {
             column.set(ColumnMeaning::Date, "content");
         }
     }
@@ -68,10 +82,14 @@ pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<St
 
 /// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
 pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<String>]) {
-    let has_addresses = |at: usize| most(sample, at, &cell::is_address);
-    if !(0..columns.len()).any(has_addresses) {
-        return;
+    if (0..columns.len()).any(|index| most(sample, index, &cell::is_address)) {
+        find_range_columns(columns, sample);
+        ignore_network_details(columns, sample);
     }
+}
+
+fn find_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+    let has_addresses = |at: usize| most(sample, at, &cell::is_address);
     for at in 0..columns.len() {
         if let Some([start, end]) = columns.get_mut(at..at + 2)
             && has_any(&start.words, "start begin first")
@@ -85,14 +103,18 @@ pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<S
             end.set(ColumnMeaning::RangeEnd, "content");
         }
     }
-    let is_network = |it: &Column| {
-        it.meaning == ColumnMeaning::RangeEnd
-            || it.is_as_number()
-            || has_any(&it.words, "cidr netblock network prefix subnet")
-    };
-    let lists_networks = columns.iter().any(is_network);
+}
+
+/// Ignores columns with prefix lengths or abuse contacts, which would otherwise be read as indicators.
+fn ignore_network_details(columns: &mut [Column], sample: &[Vec<String>]) {
+    let lists_networks = columns.iter().any(|column| {
+        column.meaning == ColumnMeaning::RangeEnd
+            || column.is_as_number()
+            || has_any(&column.words, "cidr netblock network prefix subnet")
+    });
+
     for (at, column) in columns.iter_mut().enumerate().filter(|(_, column)| !column.is_hostile) {
-        let describes = match column.meaning {
+        let is_detail = match column.meaning {
             ColumnMeaning::Values(TypeHint::Address) => {
                 most(sample, at, &|cell| cell.trim_start_matches('/').parse::<u8>().is_ok())
             }
@@ -102,7 +124,7 @@ pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<S
             }
             _ => false,
         };
-        if describes {
+        if is_detail {
             column.set(ColumnMeaning::Ignore, "content");
         }
     }

@@ -21,25 +21,42 @@ pub(in crate::list) fn columns(
 
     feeds::find_categories_and_dates(&mut columns, sample);
     feeds::find_networks_and_contacts(&mut columns, sample);
+    find_type_column(&mut columns, sample);
+    by_other_columns(&mut columns, sample);
+    apply_choices(&mut columns, choices)?;
 
-    // In a table with the header `Indicator,Data,Note`, the `Indicator` column contains types, not values.
+    let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
+    if !columns.iter().any(is_main) {
+        by_content(&mut columns, sample);
+    }
+    Ok(columns)
+}
+
+/// Finds the column of types by its cells. Under `Indicator,Data,Note`, the `Indicator` column has types, not values.
+fn find_type_column(columns: &mut [Column], sample: &[Vec<String>]) {
     let mut has_type = columns.iter().any(|column| column.meaning == ColumnMeaning::Type);
     for (at, column) in columns.iter_mut().enumerate() {
         let is_type = |cell: &str| TypeHint::of_type(cell).is_some() && !cell::is_values(cell);
         let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
         let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
+
         if !has_type && (is_generic || column.decided_by == "unknown") && most(sample, at, &is_type) {
             let is_exact = cells(sample, at)
                 .any(|cell| !matches!(TypeHint::of_type(cell), Some(TypeHint::Any | TypeHint::Name) | None));
-            has_type = is_exact;
-            let (meaning, by) =
-                if is_exact { (ColumnMeaning::Type, "content") } else { (ColumnMeaning::Ignore, "unknown") };
-            column.set(meaning, by);
+            if is_exact {
+                has_type = true;
+                column.set(ColumnMeaning::Type, "content");
+            } else {
+                column.set(ColumnMeaning::Ignore, "unknown");
+            }
         } else if is_generic && !has_type && cells(sample, at).next().is_some() && has_no_value() {
             column.set(ColumnMeaning::Ignore, "unknown");
         }
     }
-    by_other_columns(&mut columns, sample);
+}
+
+/// Applies the operator's `--column` options. For each column, the last one wins.
+fn apply_choices(columns: &mut [Column], choices: &[ColumnChoice]) -> Result<(), IntakeError> {
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
         let names_victims = column.meaning == ColumnMeaning::Victim && column.decided_by == "header";
@@ -48,14 +65,11 @@ pub(in crate::list) fn columns(
             let cause = format!("the column `{header}` names victims, and `--column` does not override that");
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
         }
+
         column.set(choice.meaning, "option");
         column.is_category |= choice.meaning == ColumnMeaning::Category;
     }
-    let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
-    if !columns.iter().any(is_main) {
-        by_content(&mut columns, sample);
-    }
-    Ok(columns)
+    Ok(())
 }
 
 /// Finds the columns whose hosts are more likely victims or sources than indicators.
@@ -68,6 +82,7 @@ fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
         || has_header("risk") && has_header("protocol");
     let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)))
         || any(&|column| column.is_network() && !column.is_destination()) && is_abuse_report(columns, sample);
+
     for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
         if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {
             column.set(ColumnMeaning::Victim, "other columns");
@@ -80,30 +95,56 @@ fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
 fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
-    let begins =
-        |cell: &str, is: fn(&ListValue) -> bool| cell::leading(cell, TypeHint::Any).entries.first().is_some_and(is);
-    let is_open =
-        |(_, column): &(usize, &Column)| column.decided_by == "unknown" && !hint::is_third_party(&column.words);
-    let open = || columns.iter().enumerate().filter(is_open).map(|(at, _)| at);
-    let has_headers = columns.iter().any(|column| !column.header.is_empty());
-    let is_guessed_scan = columns.iter().any(|column| column.decided_by == "other columns");
-    let mut taken: Vec<usize> = open()
-        .filter(|at| most(sample, *at, &|cell| begins(cell, |entry| entry.is_evident()) && cell::is_values(cell)))
-        .collect();
-    let plain: Vec<usize> = open()
-        .filter(|at| most(sample, *at, &|cell| begins(cell, |entry| entry.is_for_detection() || entry.doubt.is_some())))
-        .collect();
-    if let Some(first) = plain.first().filter(|_| !is_guessed_scan && (!has_headers || plain.len() == 1)) {
-        taken.push(*first);
+    let mut selected = Vec::new();
+    let mut plain = Vec::new();
+    for (index, column) in columns.iter().enumerate() {
+        if column.decided_by != "unknown" || hint::is_third_party(&column.words) {
+            continue;
+        }
+        if most(sample, index, &has_evident_values) {
+            selected.push(index);
+        }
+        if most(sample, index, &begins_with_indicator) {
+            plain.push(index);
+        }
     }
-    for at in taken {
-        let is_range =
-            |row: &Vec<String>| row.get(at).zip(row.get(at + 1)).is_some_and(|(a, b)| range::is_network(a, b));
-        if let Some(end) = columns.get_mut(at + 1).filter(|_| sample.iter().all(is_range)) {
-            end.set(ColumnMeaning::RangeEnd, "content");
-        }
-        if let Some(column) = columns.get_mut(at).filter(|column| column.meaning != ColumnMeaning::RangeEnd) {
-            column.set(ColumnMeaning::Values(TypeHint::Any), "content");
-        }
+
+    // Plain values are not guessed if other columns already suggest that the table lists victims.
+    let has_headers = columns.iter().any(|column| !column.header.is_empty());
+    let suggests_victims = columns.iter().any(|column| column.decided_by == "other columns");
+    if !suggests_victims && (!has_headers || plain.len() == 1) {
+        selected.extend(plain.first());
+    }
+
+    for index in selected {
+        select_value_column(columns, sample, index);
+    }
+}
+
+fn has_evident_values(text: &str) -> bool {
+    cell::leading(text, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident) && cell::is_values(text)
+}
+
+fn begins_with_indicator(text: &str) -> bool {
+    cell::leading(text, TypeHint::Any)
+        .entries
+        .first()
+        .is_some_and(|entry| entry.is_for_detection() || entry.doubt.is_some())
+}
+
+/// Marks a column as values, and the next one as the ends of ranges if each row's pair forms a network.
+fn select_value_column(columns: &mut [Column], sample: &[Vec<String>], index: usize) {
+    let is_range =
+        |row: &Vec<String>| matches!(row.get(index..index + 2), Some([start, end]) if range::is_network(start, end));
+    if let Some(next) = columns.get_mut(index + 1)
+        && sample.iter().all(is_range)
+    {
+        next.set(ColumnMeaning::RangeEnd, "content");
+    }
+
+    if let Some(column) = columns.get_mut(index)
+        && column.meaning != ColumnMeaning::RangeEnd
+    {
+        column.set(ColumnMeaning::Values(TypeHint::Any), "content");
     }
 }

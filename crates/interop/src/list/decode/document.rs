@@ -43,7 +43,9 @@ impl DecodedFile {
     }
 
     pub(super) fn add_hidden(&mut self, text: String) {
-        self.metadata.extend((!text.trim().is_empty()).then_some(TextFragment { place: TextLocation::Comment, text }));
+        if !text.trim().is_empty() {
+            self.metadata.push(TextFragment { place: TextLocation::Comment, text });
+        }
     }
 }
 
@@ -67,7 +69,9 @@ impl<const COLUMNS: usize> RecordTable<COLUMNS> {
     }
 
     pub(super) fn note_count(&mut self, what: &str, count: usize) {
-        self.notes.extend((count > 0).then(|| format!("{what}: {count}")));
+        if count > 0 {
+            self.notes.push(format!("{what}: {count}"));
+        }
     }
 
     pub(super) fn finish(self, notes: &mut Vec<String>) -> DecodedFile {

@@ -103,10 +103,12 @@ impl Decoder {
         let decoded = self.unpack(file).and_then(|file| self.file(&file, declared));
         self.depth -= 1;
         self.check_limits()?;
+
         let mut document = decoded.unwrap_or_else(|error| {
             self.hold_part(name, &error);
             DecodedFile::default()
         });
+
         if RULE_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending)) {
             self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", short(name)));
             std::mem::take(&mut document.sheets).into_iter().for_each(|sheet| document.add_hidden(sheet.text));
@@ -121,6 +123,7 @@ impl Decoder {
         if is_container(&file) {
             return Ok(file);
         }
+
         // Invalid gzip may have expanded up to the limit before it failed.
         let cost_of_failure = if file.starts_with(b"\x1f\x8b") { LIST_BYTES_MAX } else { 0 };
         let unpacked = intake::decode(file, LIST_BYTES_MAX);
@@ -137,21 +140,28 @@ impl Decoder {
         self.holds.push(format!("`{}` cannot be read ({cause})", short(name)));
     }
 
+    /// Decodes a file that is text: structured records, a mail, HTML or plain lines.
     fn text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
         let text = self.text(file, declared.or_else(|| xml::declared_code_page(file)));
-        let mut document = DecodedFile::default();
+
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::read(text.as_bytes())?.finish(&mut self.notes));
-        } else if has_records(text.as_bytes()) {
+        }
+        if has_records(text.as_bytes()) {
             let root = xml::parse(&text)?;
-            return Ok(match root.name == stix1::ROOT {
-                true => stix1::read(&root, &mut self.holds)?.finish(&mut self.notes),
-                false => openioc::read(&root)?.finish(&mut self.notes),
-            });
-        } else if mail::is_mail(text.as_bytes()) {
-            // A mail with bare carriage returns is recognised only now that its line ends are normalised.
+            if root.name == stix1::ROOT {
+                return Ok(stix1::read(&root, &mut self.holds)?.finish(&mut self.notes));
+            }
+            return Ok(openioc::read(&root)?.finish(&mut self.notes));
+        }
+
+        // A mail with bare carriage returns is recognised only now that its line ends are normalised.
+        if mail::is_mail(text.as_bytes()) {
             return self.mailbox(text.as_bytes());
-        } else if html::is_html(&text) {
+        }
+
+        let mut document = DecodedFile::default();
+        if html::is_html(&text) {
             self.hold_if_struck_out(&text);
             let html = html::read(&text).map_err(|reason| unreadable("HTML", reason))?;
             document.add_text("", html.text);
@@ -282,10 +292,13 @@ impl Decoder {
         Ok(DecodedFile { children, ..DecodedFile::new(ListFileKind::Mail) })
     }
 
+    /// Decodes one mail. Its attachments and the messages that it quotes become nested files.
     fn mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         let mail = mail::read(file).map_err(|reason| unreadable("mail", reason))?;
         let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
         document.subject = mail.subject;
+
+        // A part that cannot be read may have a label, so it holds the list for review.
         let mut body = String::new();
         for (number, part) in (1..).zip(mail.parts) {
             let name = part.file_name.unwrap_or_else(|| format!("part {number}"));
@@ -306,26 +319,37 @@ impl Decoder {
                         text = html.text;
                     }
                     self.hold_if_encoded(&text);
+
                     match role {
                         MimePartRole::Body => body.extend([&text, "\n"]),
+
+                        // Text that a mail program does not show is searched for labels, but not for values.
                         _ => document.metadata.push(TextFragment { place: TextLocation::Body, text }),
                     }
                 }
             }
         }
-        for (number, message) in thread::messages(&body).enumerate() {
+
+        self.add_thread(&mut document, &body)?;
+        Ok(document)
+    }
+
+    /// Adds the sender's own text to a mail, and each message that it quotes as a nested file.
+    fn add_thread(&mut self, document: &mut DecodedFile, body: &str) -> Result<(), IntakeError> {
+        for (number, message) in thread::messages(body).enumerate() {
             document.metadata.extend(message.headers);
             if number == 0 {
                 document.add_text("body", message.text);
                 continue;
             }
+
             let name = format!("quoted message {number}");
             let mut quoted = DecodedFile { name, subject: message.subject, ..DecodedFile::new(ListFileKind::Mail) };
             quoted.add_text("", message.text);
             self.files += 1;
             document.children.push(self.counted(quoted)?);
         }
-        Ok(document)
+        Ok(())
     }
 }
 

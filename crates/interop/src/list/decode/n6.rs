@@ -37,31 +37,46 @@ fn is_event(value: &Value<'_>) -> bool {
         && (has("restriction") || has("source") && has("confidence") && has("time"))
 }
 
+/// Converts n6 events to a table. Members without a column are kept only for the search for labels.
 pub(super) fn read(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
-    let invalid = |error| IntakeError::of_json(text, error);
-    let mut records = RecordTable::new(HEADER);
-    let mut others = BTreeSet::new();
-    let mut number = 0;
-    let mut add = |event: &Value<'_>| {
-        number += 1;
+    let json_error = |error| IntakeError::of_json(text, error);
+    let mut table = EventTable { records: RecordTable::new(HEADER), other_members: BTreeSet::new(), events: 0 };
+    for value in json::parse_sequence(text).map_err(json_error)? {
+        let value = value.map_err(json_error)?;
+        if value.is_array() {
+            value.members().try_for_each(|event| table.add_event(&event))?;
+        } else {
+            table.add_event(&value)?;
+        }
+    }
+
+    table.records.metadata.extend(table.other_members.iter().map(|(key, value)| TextFragment::property(key, value)));
+    Ok(table.records)
+}
+
+struct EventTable {
+    records: RecordTable<13>,
+    other_members: BTreeSet<(String, String)>,
+    events: usize,
+}
+
+impl EventTable {
+    fn add_event(&mut self, event: &Value<'_>) -> Result<(), IntakeError> {
+        self.events += 1;
         if !is_event(event) {
-            let cause = format!("n6 event {number} lacks its `category` or `restriction`");
+            let cause = format!("n6 event {number} lacks its `category` or `restriction`", number = self.events);
             return Err(IntakeError::new(cause, "download the events again"));
         }
+
         for (key, value) in event.fields().filter(|(key, _)| !HEADER.contains(key) && !TECHNICAL.contains(key)) {
-            others.insert((key.to_owned(), text_of(value)));
+            self.other_members.insert((key.to_owned(), text_of(value)));
         }
-        if others.len() > OTHER_VALUES_MAX {
+        if self.other_members.len() > OTHER_VALUES_MAX {
             return Err(IntakeError::more_than(OTHER_VALUES_MAX, "distinct values in other n6 fields"));
         }
-        records.add(HEADER.map(|column| cell(event, column)).each_ref().map(String::as_str))
-    };
-    for value in json::parse_sequence(text).map_err(invalid)? {
-        let value = value.map_err(invalid)?;
-        if value.is_array() { value.members().try_for_each(|event| add(&event))? } else { add(&value)? }
+
+        self.records.add(HEADER.map(|column| cell(event, column)).each_ref().map(String::as_str))
     }
-    records.metadata.extend(others.iter().map(|(key, value)| TextFragment::property(key, value)));
-    Ok(records)
 }
 
 fn cell(event: &Value<'_>, column: &str) -> String {

@@ -25,6 +25,7 @@ const TYPES: [(&str, &str); 7] = [
     ("user-agent", "network/useragent"),
 ];
 
+/// Converts the terms of an OpenIOC document that match by themselves to a table, and counts the others in a note.
 pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
     let mut records = RecordTable::new(["type", "value", "comment", "time", "to_ids"]);
     let time = root.attribute("last-modified").unwrap_or_default();
@@ -32,34 +33,49 @@ pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
     for definition in root.children_named("definition").chain(root.children_named("criteria")) {
         sufficient_terms(definition, &mut terms);
     }
+
     let mut left_out = root.descendants().filter(|element| element.name == "IndicatorItem").count();
     let mut substrings = 0;
     for term in terms {
-        let Some(search) = term.find("Context").and_then(|context| context.attribute("search")) else { continue };
-        let Some((kind, _)) = TYPES.iter().find(|(_, terms)| is_in(terms, &search.to_ascii_lowercase())) else {
-            continue;
-        };
+        let Some(kind) = find_indicator_type(term) else { continue };
         let is_exact = match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
             "is" => true,
-            "contains" => *kind == "hash",
+            "contains" => kind == "hash",
             _ => continue,
         };
+
         // MISP's export may leave the content empty and write the value as the id.
-        let value =
-            Some(term.text_at("Content")).filter(|it| !it.is_empty()).or(term.attribute("id")).unwrap_or_default();
+        let value = match term.text_at("Content") {
+            "" => term.attribute("id").unwrap_or_default(),
+            content => content,
+        };
+        let to_ids = if is_exact { "" } else { "false" };
         left_out -= 1;
         substrings += usize::from(!is_exact);
-        records.add([kind, value, term.text_at("Comment"), time, if is_exact { "" } else { "false" }])?;
+        records.add([kind, value, term.text_at("Comment"), time, to_ids])?;
     }
+
     records.note_count("OpenIOC terms that are not plain indicators, and not shared", left_out);
     records.note_count("OpenIOC terms with `contains`, which are not for detection", substrings);
-    records.metadata.extend(root.attributes.iter().map(|(name, value)| TextFragment::property(name, value)));
+    collect_metadata(root, &mut records.metadata);
+    Ok(records)
+}
+
+fn find_indicator_type(term: &XmlElement) -> Option<&'static str> {
+    let search = term.find("Context")?.attribute("search")?.to_ascii_lowercase();
+    TYPES.iter().find(|(_, searches)| is_in(searches, &search)).map(|(kind, _)| *kind)
+}
+
+/// Collects the texts around the values, which may hold labels.
+fn collect_metadata(root: &XmlElement, metadata: &mut Vec<TextFragment>) {
+    metadata.extend(root.attributes.iter().map(|(name, value)| TextFragment::property(name, value)));
     for element in root.descendants().filter(|element| element.name != "Content") {
         let name = element.attribute("rel").or_else(|| element.attribute("name")).unwrap_or(&element.name);
         let text = if element.name == "param" { element.text_at("value") } else { element.text.trim() };
-        records.metadata.extend((!text.is_empty()).then(|| TextFragment::property(name, text)));
+        if !text.is_empty() {
+            metadata.push(TextFragment::property(name, text));
+        }
     }
-    Ok(records)
 }
 
 fn sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {

@@ -28,18 +28,20 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
     let mut lines = text.lines().map(|line| line.trim_start_matches(is_padding).trim_end());
     let mut joined = String::with_capacity(text.len());
     let mut expects_sha256 = false;
+
     while let Some(mut line) = lines.next() {
         loop {
-            let small = line.to_ascii_lowercase().replace(['-', ' '], "");
-            expects_sha256 =
-                (expects_sha256 || small.contains("sha256")) && !small.contains("md5") && !small.contains("sha1");
+            expects_sha256 = is_sha256_context(line, expects_sha256);
             joined.push_str(line);
-            let last = line.rsplit(char::is_whitespace).next().unwrap_or_default();
+
+            // Take the lines that continue this line's last word, if there are any.
+            let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
             let following = lines.clone().take(WRAPPED_LINES_MAX);
-            let count =
-                digest_lines(last, following.clone(), expects_sha256).unwrap_or_else(|| address_lines(last, following));
+            let count = digest_lines(last_word, following.clone(), expects_sha256)
+                .unwrap_or_else(|| address_lines(last_word, following));
             let continuation: Vec<&str> = lines.by_ref().take(count).collect();
             let Some((end, middle)) = continuation.split_last() else { break };
+
             joined.extend(middle.iter().copied());
             if !end.contains(char::is_whitespace) {
                 joined.push_str(end);
@@ -48,10 +50,17 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
             // The next cell of the row may be wrapped too.
             line = end;
         }
+
         let is_wrapped = lines.clone().next().is_some_and(|next| continues_sentence(line, next));
         joined.push(if is_wrapped { ' ' } else { '\n' });
     }
     joined
+}
+
+/// Whether the last kind of hash that was named is SHA-256. Half of one looks like an MD5 hash.
+fn is_sha256_context(line: &str, was_sha256: bool) -> bool {
+    let compact = line.to_ascii_lowercase().replace(['-', ' '], "");
+    (was_sha256 || compact.contains("sha256")) && !compact.contains("md5") && !compact.contains("sha1")
 }
 
 /// Whether `next` continues a wrapped sentence, so that a domain at its start is not mistaken for a list entry.
@@ -72,13 +81,18 @@ fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expec
     if start.len() < WRAPPED_BYTES_MIN || !is_hex(start) {
         return None;
     }
+
     let mut length = start.len();
     let mut complete = None;
     for (count, line) in (1..).zip(following) {
-        let Some(word) = line.split_whitespace().next().filter(|it| is_hex(it) && it.len() <= start.len() + 4) else {
+        // A continuation is hexadecimal, and at most a little wider than the first line.
+        let Some(word) = line.split_whitespace().next() else { break };
+        if !is_hex(word) || word.len() > start.len() + 4 {
             break;
-        };
+        }
         length += word.len();
+
+        // A word that is a whole hash is the next entry, unless it completes an expected SHA-256 hash.
         if DIGEST_LENGTHS.contains(&word.len()) && !(expects_sha256 && length == 64) {
             break;
         }
@@ -88,6 +102,8 @@ fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expec
                 break;
             }
         }
+
+        // Other text follows in this line, so the hash ends here.
         if word.len() < line.len() {
             break;
         }
@@ -99,25 +115,39 @@ fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expec
 fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
     let is_url = start.contains("//") || start.contains("[.]") && start.contains('/');
     let mut previous = start;
-    let continues = |line: &&'t str| {
-        let next = line.split('\t').next().unwrap_or_default().trim_end();
-        let before = std::mem::replace(&mut previous, line);
-        if next.is_empty() || next.contains("//") || before.contains(char::is_whitespace) {
-            return false;
+    let mut count = 0;
+    for line in following {
+        if !continues_address(previous, line, is_url) {
+            break;
         }
-        let word = next.split(' ').next().unwrap_or_default();
-        let is_cut = before.ends_with("[.]")
-            || word.starts_with("[.]")
-            || before.len() > 2 && before.ends_with('-') && (is_url || word.trim_end_matches('.').contains('.'));
-        let is_path = || {
-            let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
-            (has_url_syntax || word.starts_with(char::is_lowercase))
-                && !word.ends_with(':')
-                && !ListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
-        };
-        is_cut || is_url && before.len() >= 2 * WRAPPED_BYTES_MIN && word == next && is_path()
-    };
-    following.take_while(continues).count()
+        previous = line;
+        count += 1;
+    }
+    count
+}
+
+fn continues_address(previous: &str, line: &str, is_url: bool) -> bool {
+    let first_cell = line.split('\t').next().unwrap_or_default().trim_end();
+    if first_cell.is_empty() || first_cell.contains("//") || previous.contains(char::is_whitespace) {
+        return false;
+    }
+
+    let word = first_cell.split(' ').next().unwrap_or_default();
+    let is_cut_at_dot = previous.ends_with("[.]") || word.starts_with("[.]");
+    let is_cut_at_hyphen =
+        previous.len() > 2 && previous.ends_with('-') && (is_url || word.trim_end_matches('.').contains('.'));
+    if is_cut_at_dot || is_cut_at_hyphen {
+        return true;
+    }
+
+    is_url && previous.len() >= 2 * WRAPPED_BYTES_MIN && word == first_cell && is_path_fragment(word)
+}
+
+fn is_path_fragment(word: &str) -> bool {
+    let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
+    (has_url_syntax || word.starts_with(char::is_lowercase))
+        && !word.ends_with(':')
+        && !ListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
 }
 
 /// Finds a row whose cell count differs from its header's, in a table where that could expose a victim or lose a label.

@@ -82,36 +82,23 @@ impl<'e> Stix1PackageReader<'e> {
         }
     }
 
-    /// `inherited` is the label of the elements around this one.
+    /// Reads the markings, indicators and texts in an element. `inherited` is the label of the elements around it.
     fn walk(&mut self, element: &'e XmlElement, inherited: Option<Tlp>) -> Result<(), IntakeError> {
         let text = element.text.trim();
-        self.records.metadata.extend((!text.is_empty()).then(|| TextFragment::property(&element.name, text)));
-        let header = element.children_named("STIX_Header").flat_map(|header| &header.children);
-        let children: Vec<&XmlElement> =
-            header.chain(element.children.iter().filter(|it| it.name != "STIX_Header")).collect();
-        let is_self_contained = element.name == "Indicator"
-            && element.attribute("idref").is_none()
-            && element.find("Composite_Indicator_Expression").is_none();
-        let mut label = inherited;
-        for marking in children.iter().filter(|it| it.name == "Handling").flat_map(|handling| &handling.children) {
-            let Some(colour) = self.colour(marking) else { continue };
-            let path = marking.text_at("Controlled_Structure");
-            let is_local = selects(path, "../../../descendant-or-self::node()");
-            let covers_element = is_local && !element.name.ends_with("Package")
-                || selects(path, "../../../../descendant-or-self::node()")
-                || selects(path, "//node()");
-            label = label.max(covers_element.then_some(colour));
-            if covers_element && element.name == ROOT {
-                self.records
-                    .metadata
-                    .push(TextFragment { place: TextLocation::Margin, text: colour.label().to_owned() });
-            } else if !(is_local && is_self_contained) {
-                self.restrict_package(Some(colour));
-            }
+        if !text.is_empty() {
+            self.records.metadata.push(TextFragment::property(&element.name, text));
         }
+
+        // The header's markings are those of its package, so its children count as the package's own.
+        let header = element.children_named("STIX_Header").flat_map(|header| &header.children);
+        let content = element.children.iter().filter(|child| child.name != "STIX_Header");
+        let children: Vec<&XmlElement> = header.chain(content).collect();
+
+        let label = inherited.max(self.apply_markings(element, &children));
         if element.name == "Indicator" && !self.operands.contains(&std::ptr::from_ref(element)) {
             self.indicator(element, label)?;
         }
+
         for child in children {
             match child.name.as_str() {
                 "Handling" if child.text.trim().is_empty() => {}
@@ -125,6 +112,38 @@ impl<'e> Stix1PackageReader<'e> {
             }
         }
         Ok(())
+    }
+
+    /// Applies the markings among an element's children, and returns the strictest that covers the whole element.
+    fn apply_markings(&mut self, element: &XmlElement, children: &[&XmlElement]) -> Option<Tlp> {
+        let is_self_contained = element.name == "Indicator"
+            && element.attribute("idref").is_none()
+            && element.find("Composite_Indicator_Expression").is_none();
+        let markings = children.iter().filter(|child| child.name == "Handling").flat_map(|handling| &handling.children);
+
+        let mut label = None;
+        for marking in markings {
+            let Some(colour) = self.colour(marking) else { continue };
+
+            // An XPath says what the marking covers. It is not evaluated, only compared with the usual forms.
+            let path = marking.text_at("Controlled_Structure");
+            let is_local = selects(path, "../../../descendant-or-self::node()");
+            let covers_element = (is_local && !element.name.ends_with("Package"))
+                || selects(path, "../../../../descendant-or-self::node()")
+                || selects(path, "//node()");
+            if covers_element {
+                label = label.max(Some(colour));
+            }
+
+            // Unless a marking plainly covers only its own indicator, it applies to the whole package.
+            if covers_element && element.name == ROOT {
+                let package_label = TextFragment { place: TextLocation::Margin, text: colour.label().to_owned() };
+                self.records.metadata.push(package_label);
+            } else if !(is_local && is_self_contained) {
+                self.restrict_package(Some(colour));
+            }
+        }
+        label
     }
 
     fn restrict_package(&mut self, colour: Option<Tlp>) {
@@ -151,6 +170,7 @@ impl<'e> Stix1PackageReader<'e> {
         colour
     }
 
+    /// Adds a row for each value that is enough for a match of the indicator.
     fn indicator(&mut self, indicator: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
         // MISP writes the confidence `None` for an attribute that is not for detection.
         let is_context = indicator.text_at("Confidence/Value") == "None"
@@ -160,6 +180,8 @@ impl<'e> Stix1PackageReader<'e> {
         let title = indicator.text_at("Title");
         let time = indicator.attribute("timestamp").unwrap_or_default();
         let valid_until = indicator.text_at("Valid_Time_Position/End_Time");
+
+        // References can form a cycle, so each element is visited once.
         let mut pending: Vec<&XmlElement> = indicator.children_named("Observable").collect();
         let mut seen = HashSet::new();
         while let Some(element) = pending.pop() {
@@ -167,6 +189,8 @@ impl<'e> Stix1PackageReader<'e> {
                 continue;
             }
             self.visit(element)?;
+
+            // Negations and conjunctions are skipped, since their values do not match by themselves.
             match element.name.as_str() {
                 _ if element.is_set("negate") => {}
                 "Observable" | "Object" => pending.extend(element.children.iter().chain(self.referenced(element))),
@@ -207,25 +231,35 @@ fn selects(path: &str, nodes: &str) -> bool {
 /// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
 fn sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
     let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
-    if let Some(hashes) = object.find("Hashes").filter(|_| is_type("FileObjectType")) {
-        let is_of_file = |hash: &&XmlElement| {
-            let algorithm = hash.text_at("Type").to_ascii_uppercase();
-            ["", "MD5", "SSDEEP"].contains(&algorithm.as_str()) || algorithm.starts_with("SHA")
-        };
-        let fields = hashes.children.iter().filter(is_of_file).flat_map(|hash| &hash.children);
-        return fields.filter(|field| field.name.ends_with("_Hash_Value")).map(|field| ("hash", field)).collect();
+    if let Some(hashes) = object.find("Hashes")
+        && is_type("FileObjectType")
+    {
+        return find_file_hashes(hashes);
     }
-    let mut conditions =
-        object.descendants().filter(|it| !it.text.trim().is_empty() || it.attribute("object_reference").is_some());
+
+    let mut conditions = object
+        .descendants()
+        .filter(|field| !field.text.trim().is_empty() || field.attribute("object_reference").is_some());
     let is_mailbox = object.attribute("category") == Some("e-mail");
     if conditions.nth(1).is_some() || is_mailbox && object.is_set("is_destination") || object.is_set("is_spoofed") {
         return Vec::new();
     }
+
     let is_source_address = object.is_set("is_source") && !is_mailbox;
     let fields = FIELDS.into_iter().filter(|(name, ..)| is_type(name));
     fields
         .filter_map(|(_, path, kind)| Some((if is_source_address { "ip-src" } else { kind }, object.find(path)?)))
         .collect()
+}
+
+/// The hashes of a whole file. Others, such as an import hash, do not identify it.
+fn find_file_hashes(hashes: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
+    let is_of_file = |hash: &&XmlElement| {
+        let algorithm = hash.text_at("Type").to_ascii_uppercase();
+        ["", "MD5", "SSDEEP"].contains(&algorithm.as_str()) || algorithm.starts_with("SHA")
+    };
+    let fields = hashes.children.iter().filter(is_of_file).flat_map(|hash| &hash.children);
+    fields.filter(|field| field.name.ends_with("_Hash_Value")).map(|field| ("hash", field)).collect()
 }
 
 /// The values of which a field must equal one.

@@ -17,32 +17,41 @@ pub(super) struct ThreadMessage {
     pub(super) text: String,
 }
 
+impl ThreadMessage {
+    fn add_header(&mut self, line: &str) {
+        let (name, value) = header(line).unwrap_or((String::new(), line));
+        if is_in(SUBJECT, &name) {
+            value.clone_into(&mut self.subject);
+            // Also scan the subject as prose, where a label can only tighten the marking.
+            self.headers.push(TextFragment { place: TextLocation::Comment, text: value.to_owned() });
+        }
+        self.headers.push(TextFragment::property("quoted header", value));
+    }
+}
+
 /// The sender's own text, and then each quoted message.
 pub(super) fn messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
     let mut lines = body.lines().map(unquoted).peekable();
     let mut next = Some(ThreadMessage::default());
+
     std::iter::from_fn(move || {
         let mut message = next.take()?;
         while let Some(line) = lines.next() {
+            // A quoted message begins with two headers in a row, or with a line such as "On …, X wrote:".
             let begins_headers = header(line).is_some_and(|(name, _)| !is_in(OTHERS, &name))
                 && lines.peek().is_some_and(|line| header(line).is_some());
             if !begins_headers && !is_attribution(line) {
                 message.text.extend([line, "\n"]);
                 continue;
             }
+
+            // Its headers belong to the next message, and end this one.
             let quoted = next.insert(ThreadMessage::default());
-            let further = |previous: &&str| {
-                let is_wrapped = previous.trim_end().ends_with([',', ';', '<']);
-                lines.next_if(|line| header(line).is_some() || is_wrapped && line.contains('@'))
-            };
-            for line in std::iter::successors(Some(line), further) {
-                let (name, value) = header(line).unwrap_or((String::new(), line));
-                if is_in(SUBJECT, &name) {
-                    value.clone_into(&mut quoted.subject);
-                    // Also scan the subject as prose, where a label can only tighten the marking.
-                    quoted.headers.push(TextFragment { place: TextLocation::Comment, text: value.to_owned() });
-                }
-                quoted.headers.push(TextFragment::property("quoted header", value));
+            let mut header_line = Some(line);
+            while let Some(current) = header_line {
+                quoted.add_header(current);
+                let is_wrapped = current.trim_end().ends_with([',', ';', '<']);
+                header_line = lines.next_if(|line| header(line).is_some() || (is_wrapped && line.contains('@')));
             }
             break;
         }

@@ -23,19 +23,25 @@ struct WordBody {
 }
 
 impl WordBody {
+    /// Writes the text of a WordprocessingML element and its children, keeping what Word does not show apart.
     fn element(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
         let number = |path| element.find(path)?.attribute("val")?.parse::<usize>().ok();
         let is_on = |path| element.find(path).is_some_and(|flag| flag.attribute("val").is_none() || flag.is_set("val"));
+
         match element.name.as_str() {
             // A text box floats, so its place in the text says nothing about what its label covers.
             "del" | "moveFrom" | "txbxContent" => self.hide(element),
             "r" if ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().any(is_on) => self.hide(element),
             "instrText" => self.field_codes.push_str(&element.text),
             "pPr" => {}
+
+            // The content of a run of text.
             "t" => self.grid.text().push_str(&element.text),
             "tab" => self.grid.text().push_str("  "),
             "br" | "cr" => self.grid.text().push('\n'),
             "noBreakHyphen" => self.grid.text().push('-'),
+
+            // Paragraphs, tables, rows and cells.
             "p" => {
                 self.children(element)?;
                 self.grid.text().push('\n');
@@ -47,6 +53,7 @@ impl WordBody {
                 self.grid.end_table()?;
             }
             "tr" => {
+                // A row can begin after some empty columns.
                 if let Some(columns @ 1..) = number("trPr/gridBefore") {
                     self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
                 }
@@ -54,7 +61,8 @@ impl WordBody {
                 self.grid.end_row()?;
             }
             "tc" => {
-                let continues = element.find("tcPr/vMerge").is_some_and(|it| it.attribute("val") != Some("restart"));
+                let continues =
+                    element.find("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
                 self.grid.begin_cell(CellSpan { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
                 self.children(element)?;
             }

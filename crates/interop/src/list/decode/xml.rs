@@ -88,11 +88,14 @@ pub(super) fn parse(xml: &str) -> Result<XmlElement, IntakeError> {
     })
 }
 
+/// Builds the tree of a document without recursion, within the limits on nodes and depth.
 fn tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
+    // `current` is the innermost open element. It starts as a placeholder, which receives the root as its child.
     let mut ancestors = Vec::new();
     let mut current = XmlElement::default();
     let mut comments = XmlElement { name: COMMENT.to_owned(), ..XmlElement::default() };
     let mut nodes = 0;
+
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
             Event::Start(start) => {
@@ -103,6 +106,7 @@ fn tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
                 if nodes > NODES_MAX || ancestors.len() == DEPTH_MAX {
                     return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
                 }
+
                 // A malformed or repeated attribute could hide a negation or a TLP level.
                 start.attributes().try_for_each(|attribute| attribute.map(drop)).map_err(|error| error.to_string())?;
                 ancestors.push(std::mem::replace(&mut current, element));
@@ -112,6 +116,7 @@ fn tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
                 child.children.shrink_to_fit();
                 current.children.push(child);
             }
+
             Event::Text(text) => current.text.push_str(&text),
             Event::CData(text) => current.text.push_str(&text),
             Event::GeneralRef(name) => match name.resolve_char_ref() {
@@ -120,13 +125,17 @@ fn tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
             },
             Event::Comment(text) => comments.text.extend([&*text, "\n"]),
             Event::PI(text) => comments.text.extend([&*text, "\n"]),
+
             Event::Eof if ancestors.is_empty() => break,
             Event::Eof => return Err("it is cut off".to_owned()),
             Event::Empty(_) | Event::Decl(_) | Event::DocType(_) => {}
         }
     }
+
     let [mut root] =
         <[XmlElement; 1]>::try_from(current.children).map_err(|_| "it must have exactly one root element")?;
+
+    // Comments and text outside the root can hold a label, so they become the root's last child.
     comments.text.push_str(&current.text);
     root.children.push(comments);
     Ok(root)

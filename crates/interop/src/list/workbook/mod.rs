@@ -103,7 +103,12 @@ fn listed(sheets: &[calamine::Sheet]) -> Result<Vec<calamine::Sheet>, IntakeErro
     Ok(sheets.iter().filter(|sheet| sheet.typ != SheetType::ChartSheet).cloned().collect())
 }
 
-type Cell = ((u32, u32), String);
+/// A filled cell. Rows and columns count from 0.
+struct Cell {
+    row: u32,
+    column: u32,
+    text: String,
+}
 
 /// What is left of the limits for all sheets together.
 struct WorkbookBudget {
@@ -127,10 +132,12 @@ impl WorkbookBudget {
             }
             other => other.to_string(),
         };
+
         self.spend_bytes(text.len())?;
         let text = extract::tsv_cell(&text);
         self.cells = self.cells.checked_sub(1).ok_or_else(too_many_cells)?;
-        Ok((!text.is_empty()).then_some((position, text)))
+        let (row, column) = position;
+        Ok((!text.is_empty()).then_some(Cell { row, column, text }))
     }
 
     /// Writes a sheet's cells as tab-separated text, without its empty columns.
@@ -140,29 +147,38 @@ impl WorkbookBudget {
         mut cells: Vec<Cell>,
         hidden: Option<HiddenRows>,
     ) -> Result<Sheet, IntakeError> {
-        cells.sort_by_key(|(position, _)| *position);
-        let columns: BTreeSet<u32> = cells.iter().map(|((_, column), _)| *column).collect();
+        cells.sort_by_key(|cell| (cell.row, cell.column));
+        let columns: BTreeSet<u32> = cells.iter().map(|cell| cell.column).collect();
         if columns.len() > COLUMNS_MAX {
             return Err(too_large(&format!("{COLUMNS_MAX} columns in the sheet `{}`", printable(&sheet.name))));
         }
-        let rows = cells.last().map_or(0, |((row, _), _)| *row as usize) + 1;
+        let rows = cells.last().map_or(0, |cell| cell.row as usize) + 1;
         self.lines = self.lines.checked_sub(rows).ok_or_else(too_many_lines)?;
+
+        // Empty rows become empty lines, so that line numbers are row numbers.
         let mut text = String::new();
         let mut line = 0;
-        for row in cells.chunk_by(|((a, _), _), ((b, _), _)| a == b) {
+        for row in cells.chunk_by(|a, b| a.row == b.row) {
             self.spend_bytes(columns.len())?;
-            let number = row.first().map_or(line, |((row, _), _)| *row);
+            let number = row.first().map_or(line, |cell| cell.row);
             text.extend(std::iter::repeat_n('\n', (number - line) as usize));
             line = number;
-            let mut row = row.iter().peekable();
-            for (at, column) in columns.iter().enumerate() {
-                text.extend((at > 0).then_some('\t'));
-                while let Some((_, cell)) = row.next_if(|((_, of), _)| of == column) {
-                    text.push_str(cell);
-                }
-            }
+            push_row(&mut text, row, &columns);
         }
+
         let is_hidden = sheet.visible != SheetVisible::Visible;
         Ok(Sheet { name: sheet.name.clone(), text, is_hidden, hidden_rows: hidden.unwrap_or_default() })
+    }
+}
+
+fn push_row(text: &mut String, row: &[Cell], columns: &BTreeSet<u32>) {
+    let mut cells = row.iter().peekable();
+    for (index, column) in columns.iter().enumerate() {
+        if index > 0 {
+            text.push('\t');
+        }
+        while let Some(cell) = cells.next_if(|cell| cell.column == *column) {
+            text.push_str(&cell.text);
+        }
     }
 }

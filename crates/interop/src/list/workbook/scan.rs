@@ -72,21 +72,54 @@ fn part_names(package: &Package<'_>) -> Vec<String> {
 pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
     let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
     let names = part_names(&package);
+    let SheetDirectory { sheets, targets } = read_sheet_directory(&mut package, &names)?;
+    if sheets.len() > SHEETS_MAX {
+        return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+    }
+
+    let mut hidden = HashMap::new();
+    let mut seen = HashSet::new();
+    for (sheet, id) in sheets {
+        let target = targets.get(&id).map(|target| target.trim_start_matches('/').to_lowercase()).unwrap_or_default();
+        let index = match names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target)) {
+            // Sheets that share a part would multiply the work.
+            Some(index) if seen.insert(index) => index,
+            _ => return Err(unreadable("a sheet's XML file is missing or shared with another sheet")),
+        };
+        hidden.insert(sheet, read_hidden_rows(&mut package, index)?);
+    }
+    Ok(hidden)
+}
+
+struct SheetDirectory {
+    /// The name and the relationship id of each sheet.
+    sheets: Vec<(String, String)>,
+    /// The path of a part, by its relationship id.
+    targets: HashMap<String, String>,
+}
+
+/// Lists the sheets of an `.xlsx` file, and refuses one whose styles and settings would take too much memory.
+fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<SheetDirectory, IntakeError> {
     let mut sheets = Vec::new();
     let mut targets = HashMap::new();
     let mut settings = 0;
+
     for (index, name) in names.iter().enumerate() {
         let is_styles = name.ends_with("styles.xml") || name.ends_with("theme1.xml");
         if !is_styles && !name.ends_with("workbook.xml") && !name.ends_with("workbook.xml.rels") {
             continue;
         }
-        each_event(&mut package, index, &mut |event| {
+
+        each_event(package, index, &mut |event| {
             let Event::Start(element) = event else { return Ok(()) };
+
+            // The library copies font names and number formats into every style that uses them.
             settings += 1;
             let is_copied = is_styles && ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref());
             if settings > SETTINGS_MAX || is_copied && element.len() > STYLE_BYTES_MAX {
                 return Err(too_large("the supported number or size of styles and settings"));
             }
+
             match element.local_name().as_ref() {
                 "sheet" => sheets.extend(attribute(&element, "name").zip(attribute(&element, "id"))),
                 "Relationship" => targets.extend(attribute(&element, "Id").zip(attribute(&element, "Target"))),
@@ -95,34 +128,27 @@ pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>
             Ok(())
         })?;
     }
-    if sheets.len() > SHEETS_MAX {
-        return Err(too_large(&format!("{SHEETS_MAX} sheets")));
-    }
-    let mut hidden = HashMap::new();
-    let mut seen = HashSet::new();
-    for (sheet, id) in sheets {
-        let target = targets.get(&id).map(|target| target.trim_start_matches('/').to_lowercase()).unwrap_or_default();
-        let index = names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target));
-        // Sheets that share a part would multiply the work.
-        let index = index
-            .filter(|index| seen.insert(*index))
-            .ok_or_else(|| unreadable("a sheet's XML file is missing or shared with another sheet"))?;
-        let mut rows = Vec::new();
-        let mut number = 0usize;
-        each_event(&mut package, index, &mut |event| {
-            if let Event::Start(row) = event
-                && row.local_name().as_ref() == "row"
-            {
-                number = attribute(&row, "r").and_then(|r| r.parse::<u32>().ok()).map_or(number + 1, |r| r as usize);
-                let is_hidden = attribute(&row, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
-                rows.extend(is_hidden.then_some(number..number + 1));
+    Ok(SheetDirectory { sheets, targets })
+}
+
+fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRows, IntakeError> {
+    let mut rows = Vec::new();
+    let mut number = 0usize;
+    each_event(package, index, &mut |event| {
+        if let Event::Start(row) = event
+            && row.local_name().as_ref() == "row"
+        {
+            number = attribute(&row, "r").and_then(|r| r.parse::<u32>().ok()).map_or(number + 1, |r| r as usize);
+            let is_hidden = attribute(&row, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
+            if is_hidden {
+                rows.push(number..number + 1);
             }
-            if rows.len() > CELLS_MAX { Err(too_many_cells()) } else { Ok(()) }
-        })?;
-        rows.sort_by_key(|rows| rows.start);
-        hidden.insert(sheet, HiddenRows(rows));
-    }
-    Ok(hidden)
+        }
+        if rows.len() > CELLS_MAX { Err(too_many_cells()) } else { Ok(()) }
+    })?;
+
+    rows.sort_by_key(|rows| rows.start);
+    Ok(HiddenRows(rows))
 }
 
 /// The hidden rows of each sheet of an `.ods` file. The library expands repeated rows and cells, so they are counted first.
@@ -142,7 +168,8 @@ struct OdsSizeScanner {
     sheet: Option<String>,
     /// The rows of the sheet so far, and the last row and column with a value.
     rows: usize,
-    filled: (usize, usize),
+    last_filled_row: usize,
+    last_filled_column: usize,
     /// The repetitions of the open row and cell, and the cells of that row so far.
     row: Option<usize>,
     cell: Option<usize>,
@@ -161,26 +188,20 @@ impl OdsSizeScanner {
             Event::Start(element) => self.start(element)?,
             Event::Text(text) => self.text(text.len()),
             Event::GeneralRef(_) => self.text(4),
-            Event::End(element) => match element.name().as_ref() {
-                "table:table" => {
-                    self.area = self.area();
-                    (self.sheet, self.rows, self.filled) = (None, 0, (0, 0));
-                }
-                "table:table-row" => {
-                    self.buffered += std::mem::take(&mut self.last_column);
-                    self.row = None;
-                }
-                "table:table-cell" | "table:covered-table-cell" => self.cell = None,
-                _ => {}
-            },
+            Event::End(element) => self.end_element(element.name().as_ref()),
             _ => {}
         }
-        match () {
-            () if self.area().max(self.buffered + self.last_column) > CELLS_MAX => Err(too_many_cells()),
-            () if self.bytes > LIST_BYTES_MAX => Err(too_much_text()),
-            () if self.hidden.len() > SHEETS_MAX => Err(too_large(&format!("{SHEETS_MAX} sheets"))),
-            () => Ok(()),
+
+        if self.total_area().max(self.buffered + self.last_column) > CELLS_MAX {
+            return Err(too_many_cells());
         }
+        if self.bytes > LIST_BYTES_MAX {
+            return Err(too_much_text());
+        }
+        if self.hidden.len() > SHEETS_MAX {
+            return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+        }
+        Ok(())
     }
 
     fn start(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
@@ -190,28 +211,8 @@ impl OdsSizeScanner {
                 self.hidden.entry(name.clone()).or_default();
                 self.sheet = Some(name);
             }
-            "table:table-row" if self.row.is_none() => {
-                let first = self.rows + 1;
-                let repeats = count(element, "number-rows-repeated")?;
-                (self.rows, self.row, self.columns, self.buffered) =
-                    (self.rows + repeats, Some(repeats), 0, self.buffered + 1);
-                if attribute(element, "visibility").is_some_and(|visibility| visibility != "visible") {
-                    let rows = self.sheet.as_ref().and_then(|sheet| self.hidden.get_mut(sheet));
-                    rows.into_iter().for_each(|rows| rows.0.push(first..first + repeats));
-                }
-            }
-            "table:table-cell" | "table:covered-table-cell" if self.cell.is_none() => {
-                let repeats = count(element, "number-columns-repeated")?;
-                (self.cell, self.last_column, self.columns) = (Some(repeats), self.columns, self.columns + repeats);
-                let mut keys = element.attributes();
-                let is_value =
-                    |key: &str| key.starts_with("office:") || key == "table:formula" || key.ends_with("value-type");
-                if keys.with_checks(false).map_while(Result::ok).any(|it| is_value(it.key.as_ref())) {
-                    (self.filled, self.last_column) = ((self.rows, self.filled.1.max(self.columns)), self.columns);
-                    let values = ["string-value", "date-value", "time-value", "formula"];
-                    self.text(values.iter().filter_map(|name| attribute(element, name)).map(|it| it.len()).sum());
-                }
-            }
+            "table:table-row" if self.row.is_none() => self.start_row(element)?,
+            "table:table-cell" | "table:covered-table-cell" if self.cell.is_none() => self.start_cell(element)?,
             "table:table" | "table:table-row" | "table:table-cell" | "table:covered-table-cell" => {
                 return Err(unreadable("it has a table inside a table"));
             }
@@ -221,12 +222,68 @@ impl OdsSizeScanner {
         Ok(())
     }
 
+    fn start_row(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
+        let first = self.rows + 1;
+        let repeats = count(element, "number-rows-repeated")?;
+        self.rows += repeats;
+        self.row = Some(repeats);
+        self.columns = 0;
+        self.buffered += 1;
+
+        let is_hidden = attribute(element, "visibility").is_some_and(|visibility| visibility != "visible");
+        if is_hidden
+            && let Some(sheet) = &self.sheet
+            && let Some(rows) = self.hidden.get_mut(sheet)
+        {
+            rows.0.push(first..first + repeats);
+        }
+        Ok(())
+    }
+
+    fn start_cell(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
+        let repeats = count(element, "number-columns-repeated")?;
+        self.cell = Some(repeats);
+        self.last_column = self.columns;
+        self.columns += repeats;
+
+        let mut attributes = element.attributes();
+        let is_value = |key: &str| key.starts_with("office:") || key == "table:formula" || key.ends_with("value-type");
+        if !attributes.with_checks(false).map_while(Result::ok).any(|attribute| is_value(attribute.key.as_ref())) {
+            return Ok(());
+        }
+
+        self.last_filled_row = self.rows;
+        self.last_filled_column = self.last_filled_column.max(self.columns);
+        self.last_column = self.columns;
+        let values = ["string-value", "date-value", "time-value", "formula"];
+        self.text(values.iter().filter_map(|name| attribute(element, name)).map(|value| value.len()).sum());
+        Ok(())
+    }
+
+    fn end_element(&mut self, name: &str) {
+        match name {
+            "table:table" => {
+                self.area = self.total_area();
+                self.sheet = None;
+                self.rows = 0;
+                self.last_filled_row = 0;
+                self.last_filled_column = 0;
+            }
+            "table:table-row" => {
+                self.buffered += std::mem::take(&mut self.last_column);
+                self.row = None;
+            }
+            "table:table-cell" | "table:covered-table-cell" => self.cell = None,
+            _ => {}
+        }
+    }
+
     fn text(&mut self, bytes: usize) {
         let copies = self.row.unwrap_or(0).saturating_mul(self.cell.unwrap_or(0));
         self.bytes = self.bytes.saturating_add(bytes.saturating_mul(copies));
     }
 
-    const fn area(&self) -> usize {
-        self.area.saturating_add(self.filled.0.saturating_mul(self.filled.1))
+    const fn total_area(&self) -> usize {
+        self.area.saturating_add(self.last_filled_row.saturating_mul(self.last_filled_column))
     }
 }
