@@ -56,7 +56,7 @@ impl<'t> TermContext<'t> {
     /// The word that follows with only spaces between.
     pub(super) fn next_word(self) -> Option<&'t str> {
         let rest = self.after.trim_start_matches(' ');
-        words(rest).next().filter(|_| rest.starts_with(is_letter))
+        if rest.starts_with(is_letter) { words(rest).next() } else { None }
     }
 
     pub(super) fn ends_clause(self) -> bool {
@@ -90,14 +90,16 @@ impl<'t> TermContext<'t> {
         let is_link = |word: &&str| is(word, ContextWord::Link) || is(word, ContextWord::Filler);
         let links = std::iter::from_fn(|| words.next_if(is_link)).take(LINKS_MAX).count();
         let noun = words.next()?;
+
         // A heading such as "Document classification:".
         let is_heading = words.peek().is_none() && links > 0;
         let is_pointed_at = is(noun, ContextWord::This) || words.take(2).any(|word| is(word, ContextWord::This));
         if is(noun, ContextWord::Document) && (is_pointed_at || is_heading) {
             Some(StatementSubject::Document)
+        } else if is(noun, ContextWord::This) || (is(noun, ContextWord::Part) && is_pointed_at) {
+            Some(StatementSubject::Part)
         } else {
-            (is(noun, ContextWord::This) || is(noun, ContextWord::Part) && is_pointed_at)
-                .then_some(StatementSubject::Part)
+            None
         }
     }
 

@@ -51,6 +51,48 @@ struct KeyClassification {
     is_flag: bool,
 }
 
+impl KeyClassification {
+    fn from_key(key: &str) -> Self {
+        Self {
+            kind: field_kind(key),
+            signs: RestrictionSigns { label: None, ..in_text(key) },
+            is_filler: is(key, ContextWord::Filler),
+            is_flag: !of_flag(key, "true").and(of_flag(key, "false")).is_empty(),
+        }
+    }
+
+    /// The restriction hints that a value has because it stands under the key `name`.
+    fn find_signs(self, name: &str, value: &str) -> RestrictionSigns {
+        let mut signs = match self.kind {
+            None | Some(FieldKind::Victim) => RestrictionSigns::default(),
+            Some(kind) => of_value(kind, &fold(value)),
+        };
+        if self.is_flag {
+            signs = signs.and(of_flag(name, value));
+        }
+
+        // A key such as `x_tlp_red` counts unless its value switches it off.
+        if !self.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, ContextWord::No) {
+            signs = signs.and(self.signs);
+        }
+        signs
+    }
+}
+
+/// The restriction hints of one field, before it is decided which element they apply to.
+struct FieldSigns<'u> {
+    key: &'u str,
+    signs: RestrictionSigns,
+    is_label: bool,
+    is_for_parent: bool,
+}
+
+#[derive(Default)]
+struct ScannedField<'u> {
+    names_victim: bool,
+    restriction: Option<FieldSigns<'u>>,
+}
+
 thread_local! {
     /// Key classifications cached per thread, since all events of a feed have the same keys.
     static KEYS: Cell<HashMap<String, KeyClassification>> = Cell::default();
@@ -81,62 +123,72 @@ impl<'f> RestrictionScanner<'f> {
         let mut findings = Vec::new();
         let mut victims = Vec::new();
         let element = element_of(unit);
-        let mut is_whole = None;
-        for (at, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
-            let (name, key, is_under_victim) = self.key_of(field.path.get(element.len()..).unwrap_or_default());
-            let text = fields::text(field);
-            let value = text.as_deref().unwrap_or(field.value.as_str());
-            let kind = key.kind.filter(|kind| *kind != FieldKind::Victim);
-            let mut by_key = kind.map(|kind| of_value(kind, &fold(value))).unwrap_or_default();
-            if key.is_flag {
-                by_key = by_key.and(of_flag(name, value));
+        // Computed at most once, since the format may have to read all of the unit's text.
+        let mut speaks_for_document = None;
+
+        for (index, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
+            let scanned = self.scan_field(unit, element, field);
+            if scanned.names_victim {
+                victims.push(index);
             }
-            if !key.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, ContextWord::No) {
-                by_key = by_key.and(key.signs);
-            }
-            let by_sibling = named_by_sibling(unit, name, value);
-            let by_text = in_text(value);
-            let may_be_file =
-                value.len() >= FILE_BYTES_MIN && value.contains(|c| matches!(c, 'G'..='Z')) && !value.contains(' ');
-            if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_file {
-                continue;
-            }
-            let roles = self.schema.roles(unit, field);
-            if self.is_about_others(unit, roles) {
-                continue;
-            }
-            let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
-            if is_under_victim && is_custom && !roles.has(FieldRoles::PUBLIC) && !value.is_empty() && text.is_some() {
-                victims.push(at);
-            }
-            // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
-            if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
-                by_key = RestrictionSigns::default();
-            }
-            let by_text = self.of_content(unit, roles, value, by_text.and(by_sibling));
-            let signs = by_key.and(by_text);
-            if signs.is_empty() {
-                continue;
-            }
-            let is_bare = !by_sibling.is_empty() || is_only_signs(value);
-            // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
-            let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
+            let Some(FieldSigns { key, signs, is_label, is_for_parent }) = scanned.restriction else { continue };
+
+            // The hints apply to the whole object (an empty path), to the enclosing element, or to the unit's own.
+            let is_for_document = signs.is_about_document
+                || *speaks_for_document.get_or_insert_with(|| self.format.speaks_for_document(unit));
             let governed = match element {
-                _ if signs.is_about_document => &[][..],
-                _ if *is_whole.get_or_insert_with(|| self.format.speaks_for_document(unit)) => &[],
+                _ if is_for_document => &[],
                 [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_member(outer),
                 _ => element,
             };
-            let is_label = !is_for_parent && (is_bare || by_text.tlp.is_none());
             findings.push(RestrictionFinding {
                 signs,
                 is_label,
                 element: governed.to_vec(),
-                field: at,
-                key: name.to_owned(),
+                field: index,
+                key: key.to_owned(),
             });
         }
         (findings, victims)
+    }
+
+    /// Searches a field for restriction hints in three ways: by its key, by a sibling that names it, and in its content.
+    fn scan_field<'u>(&mut self, unit: &Unit, element: &[PathStep], field: &'u Attribute) -> ScannedField<'u> {
+        let (name, key, is_under_victim) = self.key_of(field.path.get(element.len()..).unwrap_or_default());
+        let text = fields::text(field);
+        let value = text.as_deref().unwrap_or(field.value.as_str());
+
+        // Most fields have no hint, so the schema is asked only about the others.
+        let mut by_key = key.find_signs(name, value);
+        let by_sibling = named_by_sibling(unit, name, value);
+        let by_text = in_text(value);
+        if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_base64(value) {
+            return ScannedField::default();
+        }
+        let roles = self.schema.roles(unit, field);
+        if self.is_about_others(unit, roles) {
+            return ScannedField::default();
+        }
+
+        let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
+        let has_text = text.is_some() && !value.is_empty();
+        let names_victim = is_under_victim && is_custom && has_text && !roles.has(FieldRoles::PUBLIC);
+
+        // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
+        if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
+            by_key = RestrictionSigns::default();
+        }
+        let by_content = self.of_content(unit, roles, value, by_text.and(by_sibling));
+        let signs = by_key.and(by_content);
+        if signs.is_empty() {
+            return ScannedField { names_victim, restriction: None };
+        }
+
+        // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
+        let is_bare = !by_sibling.is_empty() || is_only_signs(value);
+        let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
+        let is_label = !is_for_parent && (is_bare || by_content.tlp.is_none());
+        ScannedField { names_victim, restriction: Some(FieldSigns { key: name, signs, is_label, is_for_parent }) }
     }
 
     /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
@@ -146,19 +198,25 @@ impl<'f> RestrictionScanner<'f> {
         let mut is_under_victim = false;
         for step in path {
             let PathStep::Key(text) = step else { continue };
-            let key = self.keys.get(text.as_str()).copied().unwrap_or_else(|| {
-                let signs = RestrictionSigns { label: None, ..in_text(text) };
-                let is_flag = !of_flag(text, "true").and(of_flag(text, "false")).is_empty();
-                let is_filler = is(text, ContextWord::Filler);
-                let key = KeyClassification { kind: field_kind(text), signs, is_filler, is_flag };
-                self.keys.extend((self.keys.len() < KEYS_MAX).then(|| (text.to_string(), key)));
-                key
-            });
+            let key = self.classify_key(text);
             is_under_victim |= key.kind == Some(FieldKind::Victim);
-            let kind = key.kind.or(last.kind.filter(|_| key.is_filler));
-            (name, last) = (text.as_str(), KeyClassification { kind, signs: key.signs.and(last.signs), ..key });
+            let kind = if key.is_filler { key.kind.or(last.kind) } else { key.kind };
+            name = text.as_str();
+            last = KeyClassification { kind, signs: key.signs.and(last.signs), ..key };
         }
         (name, last, is_under_victim)
+    }
+
+    fn classify_key(&mut self, key: &str) -> KeyClassification {
+        if let Some(cached) = self.keys.get(key) {
+            return *cached;
+        }
+
+        let classification = KeyClassification::from_key(key);
+        if self.keys.len() < KEYS_MAX {
+            self.keys.insert(key.to_owned(), classification);
+        }
+        classification
     }
 
     /// Whether a field describes a marking, a sharing group or public knowledge, and so says nothing about this object.
@@ -181,13 +239,19 @@ impl<'f> RestrictionScanner<'f> {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
-            signs = self.attachments.text(&file).map_or(RestrictionSigns::suspecting(Tlp::Red), |text| in_text(&text));
+            signs = match self.attachments.text(&file) {
+                Some(text) => in_text(&text),
+                // Earlier attachments used up the budget, so this one could have any label.
+                None => RestrictionSigns::suspecting(Tlp::Red),
+            };
         }
+
         // "Confidential" in an attacker's file name or mail is part of the lure, not a restriction.
-        let is_file = || self.schema.value_type(unit).is_some_and(|it| it.kind == ValueKind::FileName);
+        let is_file = || self.schema.value_type(unit).is_some_and(|value_type| value_type.kind == ValueKind::FileName);
         if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
             signs = RestrictionSigns { suspected: None, victim: false, ..signs };
         }
+
         // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
         // unit may be marked strictly only as a precaution.
         let is_document =
@@ -198,11 +262,16 @@ impl<'f> RestrictionScanner<'f> {
     }
 }
 
+/// A capital letter beyond `F` tells Base64 from hashes and UUIDs.
+fn may_be_base64(value: &str) -> bool {
+    value.len() >= FILE_BYTES_MIN && value.contains(|c| matches!(c, 'G'..='Z')) && !value.contains(' ')
+}
+
 /// Removes the restriction hints that `marking` already covers.
 fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
-    let known = Some(if marking.tlp_is_default { Tlp::Clear } else { marking.tlp });
-    let tlp = signs.tlp.filter(|_| signs.tlp > known);
-    let suspected = signs.suspected.filter(|_| signs.suspected > known);
+    let known = if marking.tlp_is_default { Tlp::Clear } else { marking.tlp };
+    let tlp = signs.tlp.filter(|tlp| *tlp > known);
+    let suspected = signs.suspected.filter(|tlp| *tlp > known);
     RestrictionSigns {
         label: None,
         tlp,
@@ -223,6 +292,7 @@ fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
     if of_value(FieldKind::Handling, &value).is_empty() {
         return RestrictionSigns::default();
     }
+
     let siblings = unit.attributes.iter().filter(|field| field.value.len() <= PAIR_BYTES_MAX).take(PAIR_BYTES_MAX);
     let kinds = siblings.filter_map(fields::text).filter_map(|name| field_kind(&name));
     kinds
@@ -232,9 +302,11 @@ fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
 
 /// The path of the innermost member of a list that holds all of a unit.
 fn element_of(unit: &Unit) -> &[PathStep] {
-    let Some((first, others)) = unit.attributes.split_first().filter(|_| unit.kind != UnitKind::Container) else {
+    if unit.kind == UnitKind::Container {
         return &[];
-    };
+    }
+    let Some((first, others)) = unit.attributes.split_first() else { return &[] };
+
     let shared = |other: &Attribute| first.path.iter().zip(&other.path).take_while(|(one, other)| one == other).count();
     let shared = others.iter().map(shared).min().unwrap_or(first.path.len());
     let element = innermost_member(first.path.get(..shared).unwrap_or_default());

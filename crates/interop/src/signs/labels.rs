@@ -27,31 +27,46 @@ pub(super) struct LabelMatch {
     pub(super) is_marking: bool,
 }
 
-/// Reads the label that begins with the name of its scheme.
+/// Reads the label that begins with `TLP` or `PAP` at the range `scheme`, and judges how clearly it marks the text.
 pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<LabelMatch> {
     let Some((colour, end)) = colour_after(text, scheme.end) else {
+        if is_pap {
+            return None;
+        }
         let context = TermContext::of(text, scheme.clone());
-        let unreadable = || is_unreadable(context, is_in_list).then(|| RestrictionSigns::suspecting(Tlp::Red));
-        let signs = if is_pap { None } else { without_colour(context).or_else(unreadable) };
-        return signs.map(|signs| LabelMatch { signs, end: scheme.end, defined: None, is_marking: true });
+        let signs = match without_colour(context) {
+            Some(signs) => signs,
+            None if is_unreadable(context, is_in_list) => RestrictionSigns::suspecting(Tlp::Red),
+            None => return None,
+        };
+        return Some(LabelMatch { signs, end: scheme.end, defined: None, is_marking: true });
     };
+
     let context = TermContext::of(text, scheme.start..end);
     let subject = context.subject();
     let is_alone = context.begins_clause() && context.ends_clause();
     // A title or row that ends with a label, unlike a sentence.
     let ends_line = !context.after.contains(|c| is_letter(c) || ".?".contains(c));
     let is_marking = is_alone || subject.is_some();
-    let signs = match colour {
-        _ if context.is_in_url() || is_denied(context) || is_enumerated(context, colour) => RestrictionSigns::default(),
-        _ if !is_marking && !ends_line && is_discussed(context) => RestrictionSigns::default(),
-        _ if context.next_word().is_some_and(|word| is(word, ContextWord::Name)) => RestrictionSigns::default(),
+    let is_only_mentioned = context.is_in_url()
+        || is_denied(context)
+        || is_enumerated(context, colour)
+        || (!is_marking && !ends_line && is_discussed(context))
+        || context.next_word().is_some_and(|word| is(word, ContextWord::Name));
+
+    let signs = if is_only_mentioned {
+        RestrictionSigns::default()
+    } else if is_pap {
         // PAP:GREEN and PAP:CLEAR relax the default, so they count only as a standalone label.
-        _ if is_pap && (is_alone || colour >= Tlp::Amber) => RestrictionSigns::of_pap(colour),
-        _ if is_pap => RestrictionSigns::default(),
-        _ if is_alone => RestrictionSigns::labelled(colour),
-        _ if is_marking || ends_line || context.begins_clause() => RestrictionSigns::stating(colour),
-        _ => RestrictionSigns::suspecting(colour),
+        if is_alone || colour >= Tlp::Amber { RestrictionSigns::of_pap(colour) } else { RestrictionSigns::default() }
+    } else if is_alone {
+        RestrictionSigns::labelled(colour)
+    } else if is_marking || ends_line || context.begins_clause() {
+        RestrictionSigns::stating(colour)
+    } else {
+        RestrictionSigns::suspecting(colour)
     };
+
     let is_about_document = subject == Some(StatementSubject::Document) && colour > Tlp::Clear && !signs.is_empty();
     let defined = (subject.is_none() && is_defined(text, context, colour, end)).then_some(colour);
     Some(LabelMatch { signs: RestrictionSigns { is_about_document, ..signs }, end, defined, is_marking })
@@ -65,6 +80,7 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
         if [". ", ", ", "\n\n"].iter().any(|end| slice(near, at..word.start).contains(end)) {
             return None;
         }
+
         // A permissive colour on the next line must not replace an illegible one.
         let gap = slice(near, at..word.start);
         let skips_symbols = gap.split_once('\n').is_some_and(|(rest, _)| rest.contains(['?', '*']) && rest != ":**");
@@ -82,12 +98,14 @@ fn without_colour(context: TermContext<'_>) -> Option<RestrictionSigns> {
     if context.after.get(..":ex:chr".len()).is_some_and(|rest| rest.eq_ignore_ascii_case(":ex:chr")) {
         return Some(RestrictionSigns { chatham_house: true, ..RestrictionSigns::default() });
     }
+
     if context.before.ends_with('(')
         && context.after.starts_with(')')
         && let Some(HintKeyword::Colour(colour)) = words(context.before).next_back().and_then(term)
     {
         return Some(RestrictionSigns::stating(colour));
     }
+
     let value = context.after.trim_start_matches([' ', '"', '\'']).strip_prefix([':', '='])?;
     let word = next_word(value, 0).filter(|word| slice(value, 0..word.start).chars().all(|c| " \"'".contains(c)))?;
     let value = TermContext::of(value, word);

@@ -79,7 +79,7 @@ impl RestrictionSigns {
 
     /// The clear restriction hints as labels.
     pub(crate) fn labels(self) -> Vec<Label<'static>> {
-        let floor = self.tlp.filter(|_| self.tlp > self.label).map(Label::AtLeast);
+        let floor = if self.tlp > self.label { self.tlp.map(Label::AtLeast) } else { None };
         let chatham_house = self.chatham_house.then_some(Label::ChathamHouse);
         [self.label.map(Label::Tlp), floor, self.pap.map(Label::Pap), chatham_house].into_iter().flatten().collect()
     }

@@ -36,7 +36,8 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
             Some((HintKeyword::Tlp, _)) => Some(FieldKind::Tlp),
             Some((HintKeyword::Pap, _)) => Some(FieldKind::Pap),
             Some((HintKeyword::Handling, _)) => kind.or(Some(FieldKind::Handling)),
-            _ => kind.filter(|_| is(slice(&spaced, word), ContextWord::Filler)),
+            _ if kind.is_some() && is(slice(&spaced, word), ContextWord::Filler) => kind,
+            _ => None,
         };
     }
     kind.or_else(|| names_victim(name).then_some(FieldKind::Victim))
@@ -81,14 +82,19 @@ fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
 /// The restriction hints in a folded value, given the kind of its field.
 pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
     let is_empty = words(value).all(|word| is(word, ContextWord::Nothing));
+
     // "Amber (members only)" is a colour, and "Red Hat" is not.
     let is_whole =
         |end: &usize| TermContext::of(value, 0..*end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"));
-    match (kind, leading_colour(value).filter(|(_, end)| is_whole(end)).map(|(colour, _)| colour)) {
+    let colour = leading_colour(value).filter(|(_, end)| is_whole(end)).map(|(colour, _)| colour);
+
+    match (kind, colour) {
         (FieldKind::Victim, _) => RestrictionSigns { victim: !is_empty, ..RestrictionSigns::default() },
         (FieldKind::Tlp, Some(colour)) => RestrictionSigns::labelled(colour),
         (FieldKind::Pap, Some(colour)) => RestrictionSigns::of_pap(colour),
         (FieldKind::Handling, Some(colour)) => RestrictionSigns::stating(colour),
+
+        // A label field that is filled but has no colour may mean the strictest level.
         (FieldKind::Tlp | FieldKind::Pap, None) if is_empty => RestrictionSigns::default(),
         (FieldKind::Tlp, None) => RestrictionSigns::suspecting(Tlp::Red),
         (FieldKind::Pap, None) => RestrictionSigns::of_pap(Tlp::Red),
@@ -108,9 +114,12 @@ pub(super) fn of_flag(name: &str, value: &str) -> RestrictionSigns {
     let value = value.trim_matches(|c| !is_letter(c));
     let is_set = is(value, ContextWord::Yes);
     let is_cleared = is(value, ContextWord::No);
-    let Some(spaced) = (is_set || is_cleared).then(|| spaced(name)).flatten() else {
+    if !is_set && !is_cleared {
         return RestrictionSigns::default();
-    };
+    }
+    let Some(spaced) = spaced(name) else { return RestrictionSigns::default() };
+
+    // The term that ends the name decides.
     let starts = std::iter::successors(next_word(&spaced, 0), |word| next_word(&spaced, word.end));
     let mut last =
         starts.filter_map(|word| Some((term_at(&spaced, &word)?, word))).filter(|((_, end), _)| *end == spaced.len());
@@ -136,7 +145,10 @@ fn spaced(name: &str) -> Option<String> {
     let name = fold(Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?);
     let mut spaced = String::with_capacity(name.len() + 4);
     for word in words(&name) {
-        spaced.extend((!spaced.is_empty()).then_some(' '));
+        if !spaced.is_empty() {
+            spaced.push(' ');
+        }
+
         let bytes = word.as_bytes();
         for (at, c) in word.char_indices() {
             let begins_word = match (at.checked_sub(1).and_then(|before| bytes.get(before)), bytes.get(at + 1..)) {
@@ -145,7 +157,9 @@ fn spaced(name: &str) -> Option<String> {
                 (Some(b'A'..=b'Z'), Some([b'a'..=b'z', b'a'..=b'z', ..])) => true,
                 _ => false,
             };
-            spaced.extend((begins_word && c.is_ascii_uppercase()).then_some(' '));
+            if begins_word && c.is_ascii_uppercase() {
+                spaced.push(' ');
+            }
             spaced.push(c);
         }
     }

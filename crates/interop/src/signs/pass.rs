@@ -47,8 +47,8 @@ pub fn fingerprint(schema: &dyn Schema, unit: &Unit) -> Fingerprint {
 }
 
 /// The id under which a reviewer's verdict is stored. It includes the element, so the same text elsewhere is reviewed anew.
-fn sign_id(of_unit: Fingerprint, element: &[PathStep], text: &str) -> Fingerprint {
-    let mut digest = Sha256::new_with_prefix(of_unit);
+fn sign_id(unit_fingerprint: Fingerprint, element: &[PathStep], text: &str) -> Fingerprint {
+    let mut digest = Sha256::new_with_prefix(unit_fingerprint);
     for step in element {
         if let PathStep::Uuid(uuid) = step {
             digest.update(uuid);
@@ -74,36 +74,44 @@ pub fn restrict(
     verdicts: &BTreeMap<Fingerprint, SignVerdict>,
 ) -> Result<(), ParseError> {
     let schema = format.schema();
-    let mut reader = RestrictionScanner::new(format);
+    let mut scanner = RestrictionScanner::new(format);
     let mut pass = RestrictionPass::new(verdicts);
+
     // A victim notification is expected to name victims, and its recipients are already limited.
     let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
     for (number, unit) in parsed.object.units.iter().enumerate() {
-        let (findings, victims) = reader.read(&unit);
+        let (findings, victims) = scanner.read(&unit);
         let is_known_victim = names_victims || unit.marking.identifier_role == Some(IdentifierRole::Victim);
-        let of_unit = if findings.is_empty() { Fingerprint::default() } else { fingerprint(schema, &unit) };
-        for mut finding in findings {
-            finding.signs.victim &= !is_known_victim;
-            let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
-            let id = sign_id(of_unit, &finding.element, text);
-            let place = format!("`{}` of a unit of type `{}`", printable(&finding.key), printable(&unit.type_name));
-            pass.governing.entry(std::mem::take(&mut finding.element)).or_default().findings.push((finding, id, place));
+        pass.add_findings(schema, &unit, findings, is_known_victim);
+
+        let mut split_fields = BTreeMap::new();
+        if !is_known_victim {
+            split_fields.extend(victims.into_iter().map(|index| (index, SplitReason::Victim)));
         }
-        let mut apart =
-            BTreeMap::from_iter(victims.into_iter().filter(|_| !is_known_victim).map(|at| (at, SplitReason::Victim)));
-        apart.extend(format.unknown_fields(&unit).into_iter().map(|at| (at, SplitReason::Unknown)));
-        pass.apart.extend((!apart.is_empty()).then_some((number, apart)));
+        split_fields.extend(format.unknown_fields(&unit).into_iter().map(|index| (index, SplitReason::Unknown)));
+        if !split_fields.is_empty() {
+            pass.apart.insert(number, split_fields);
+        }
     }
     if pass.governing.is_empty() && pass.apart.is_empty() {
         return Ok(());
     }
+
+    // A hint can apply to units before its own, so markings change only once all are scanned.
     let object = &mut parsed.object;
     pass.bind_to_content(schema, &object.units);
     object.units = pass.apply(std::mem::take(&mut object.units))?;
-    object.marking = object.units.first().map_or(object.marking.clone(), |first| object.marking.merge(&first.marking));
+    if let Some(container) = object.units.first() {
+        object.marking = object.marking.merge(&container.marking);
+    }
+
     parsed.warnings.append(&mut pass.warnings);
-    parsed.warnings.extend((!pass.open.is_empty()).then(|| Warning::OpenSigns(pass.open.into_iter().collect())));
-    parsed.warnings.extend((!pass.answered.is_empty()).then_some(Warning::AnsweredSigns(pass.answered.len())));
+    if !pass.open.is_empty() {
+        parsed.warnings.push(Warning::OpenSigns(pass.open.into_iter().collect()));
+    }
+    if !pass.answered.is_empty() {
+        parsed.warnings.push(Warning::AnsweredSigns(pass.answered.len()));
+    }
     Ok(())
 }
 
@@ -134,18 +142,49 @@ struct RestrictionPass<'v> {
 
 impl<'v> RestrictionPass<'v> {
     fn new(verdicts: &'v BTreeMap<Fingerprint, SignVerdict>) -> Self {
-        let (governing, apart, open, answered) = Default::default();
-        Self { verdicts, governing, apart, open, answered, warnings: Vec::new() }
+        Self {
+            verdicts,
+            governing: HashMap::new(),
+            apart: HashMap::new(),
+            open: BTreeSet::new(),
+            answered: BTreeSet::new(),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Files each finding of a unit under the element that it applies to.
+    fn add_findings(
+        &mut self,
+        schema: &dyn Schema,
+        unit: &Unit,
+        findings: Vec<RestrictionFinding>,
+        is_known_victim: bool,
+    ) {
+        if findings.is_empty() {
+            return;
+        }
+
+        let unit_fingerprint = fingerprint(schema, unit);
+        for mut finding in findings {
+            finding.signs.victim &= !is_known_victim;
+            let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
+            let id = sign_id(unit_fingerprint, &finding.element, text);
+            let place = format!("`{}` of a unit of type `{}`", printable(&finding.key), printable(&unit.type_name));
+            let element = std::mem::take(&mut finding.element);
+            self.governing.entry(element).or_default().findings.push((finding, id, place));
+        }
     }
 
     /// Hashes the content of elements without a UUID into their sign ids, so that a verdict cannot apply to another element.
     fn bind_to_content(&mut self, schema: &dyn Schema, units: &Units) {
         let elements = self.governing.keys().filter_map(|element| unidentified(element));
-        let mut contents: HashMap<Vec<PathStep>, Sha256> = elements.map(|it| (it.to_vec(), Sha256::new())).collect();
+        let mut contents: HashMap<Vec<PathStep>, Sha256> =
+            elements.map(|element| (element.to_vec(), Sha256::new())).collect();
         if contents.is_empty() {
             return;
         }
-        // Skip tags, because a reviewer's correction may add one.
+
+        // Hash each unit into the elements that enclose it. Skip tags, because a reviewer's correction may add one.
         for unit in units.iter().skip(1).filter(|unit| unit.kind != UnitKind::Tag) {
             let path = unit.attributes.first().map_or(&[][..], |first| first.path.as_slice());
             for element in (1..=path.len()).filter_map(|length| path.get(..length)) {
@@ -155,6 +194,7 @@ impl<'v> RestrictionPass<'v> {
                 }
             }
         }
+
         for (element, governing) in &mut self.governing {
             let Some(content) = unidentified(element).and_then(|element| contents.get(element)) else { continue };
             for (_, id, _) in &mut governing.findings {
@@ -163,10 +203,16 @@ impl<'v> RestrictionPass<'v> {
         }
     }
 
+    /// Merges into each unit's marking the limits of all elements around it, and splits off its restricted fields.
     fn apply(&mut self, units: Units) -> Result<Units, MarkingError> {
         let mut restricted = Units::default();
         for (number, mut unit) in units.into_iter().enumerate() {
-            let path = unit.attributes.first().filter(|_| number > 0).map_or(&[][..], |first| first.path.as_slice());
+            let is_container = number == 0;
+            let path = match unit.attributes.first() {
+                Some(first) if !is_container => first.path.as_slice(),
+                _ => &[],
+            };
+
             // Compare with the marking as parsed, so that a parent's pending review does not hide a restriction in this element.
             let stated = unit.marking.clone();
             for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
@@ -174,9 +220,10 @@ impl<'v> RestrictionPass<'v> {
                     unit.marking = unit.marking.merge(&limit);
                 }
             }
-            let apart = self.cut_off(number, &mut unit)?;
-            restricted
-                .extend(Some(unit).filter(|unit| number == 0 || !unit.attributes.is_empty()).into_iter().chain(apart));
+
+            let split_units = self.cut_off(number, &mut unit)?;
+            let remainder = if is_container || !unit.attributes.is_empty() { Some(unit) } else { None };
+            restricted.extend(remainder.into_iter().chain(split_units));
         }
         Ok(restricted)
     }
@@ -186,14 +233,18 @@ impl<'v> RestrictionPass<'v> {
         let Some(governing) = self.governing.get_mut(element) else { return Ok(None) };
         let mut limit = governing.limit.clone();
         for (finding, id, place) in std::mem::take(&mut governing.findings) {
-            let Some(own) = self.decide(&finding, id, stated).map(Marking::stated).transpose()? else { continue };
+            let Some(rules) = self.decide(&finding, id, stated) else { continue };
+            let own = Marking::stated(rules)?;
             let sign = describe(finding.signs);
             let is_whole = element.is_empty();
             let is_held = own.held.is_some();
             self.warn(Warning::Sign { place, sign, is_whole, is_held });
             limit = Some(limit.map_or(own.clone(), |limit| limit.merge(&own)));
         }
-        self.governing.get_mut(element).into_iter().for_each(|governing| governing.limit.clone_from(&limit));
+
+        if let Some(governing) = self.governing.get_mut(element) {
+            governing.limit.clone_from(&limit);
+        }
         Ok(limit)
     }
 
@@ -202,14 +253,15 @@ impl<'v> RestrictionPass<'v> {
         let signs = finding.signs;
         // A stricter TLP in the text of a labelled element may be a quotation, so a reviewer must decide.
         let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;
-        let asks = contradicts || signs.holds(Some(stated.tlp)) || signs.victim;
+        let needs_review = contradicts || signs.holds(Some(stated.tlp)) || signs.victim;
+
         let mut limit = HandlingRules {
             pap: signs.pap.unwrap_or(Pap::Clear),
             strip_attribution: signs.chatham_house,
             ..HandlingRules::new(signs.tlp.unwrap_or(Tlp::Clear))
         };
         match self.verdicts.get(&id) {
-            _ if !asks => {}
+            _ if !needs_review => {}
             Some(verdict) => {
                 self.answered.insert(id);
                 match verdict {
@@ -224,10 +276,13 @@ impl<'v> RestrictionPass<'v> {
                 }
             }
             None => {
+                // Until a reviewer answers, the element is held at the strictest level.
                 self.open.insert(id);
-                (limit.tlp, limit.held) = (Tlp::Red, Some(HeldReason::UnknownLabel));
+                limit.tlp = Tlp::Red;
+                limit.held = Some(HeldReason::UnknownLabel);
             }
         }
+
         let is_new_condition = limit.held.is_some()
             || limit.identifier_role.is_some()
             || limit.strip_attribution && !stated.strip_attribution;
@@ -236,27 +291,40 @@ impl<'v> RestrictionPass<'v> {
 
     /// Moves victim fields and unknown fields into separate, restricted units.
     fn cut_off(&mut self, number: usize, unit: &mut Unit) -> Result<Vec<Unit>, MarkingError> {
-        let Some(apart) = self.apart.remove(&number) else { return Ok(Vec::new()) };
+        let Some(reasons) = self.apart.remove(&number) else { return Ok(Vec::new()) };
+
         let mut victims = Vec::new();
         let mut unknown = Vec::new();
-        for (at, field) in std::mem::take(&mut unit.attributes).into_iter().enumerate() {
-            let Some(reason) = apart.get(&at) else {
+        for (index, field) in std::mem::take(&mut unit.attributes).into_iter().enumerate() {
+            let Some(reason) = reasons.get(&index) else {
                 unit.attributes.push(field);
                 continue;
             };
+
             let custom = keys(&field).find(|key| key.starts_with("x_"));
             let name = printable(custom.or(keys(&field).next_back()).unwrap_or_default());
             let is_victim = *reason == SplitReason::Victim;
             self.warn(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }
-        let of_victim = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() };
-        let groups = [(victims, of_victim), (unknown, HandlingRules { groups: Some(BTreeSet::new()), ..no_limits() })];
-        let own_unit = |(attributes, limit)| {
-            let marking = unit.marking.merge(&Marking::stated(limit)?);
-            Ok(Unit { kind: UnitKind::Other, type_name: FIELD.to_owned(), uuid: None, marking, attributes })
-        };
-        groups.into_iter().filter(|(fields, _)| !fields.is_empty()).map(own_unit).collect()
+
+        // With an empty set of sharing groups, the unknown fields reach no other hub.
+        let victim_limit = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() };
+        let unknown_limit = HandlingRules { groups: Some(BTreeSet::new()), ..no_limits() };
+        let mut units = Vec::new();
+        for (attributes, limit) in [(victims, victim_limit), (unknown, unknown_limit)] {
+            if !attributes.is_empty() {
+                let marking = unit.marking.merge(&Marking::stated(limit)?);
+                units.push(Unit {
+                    kind: UnitKind::Other,
+                    type_name: FIELD.to_owned(),
+                    uuid: None,
+                    marking,
+                    attributes,
+                });
+            }
+        }
+        Ok(units)
     }
 
     fn warn(&mut self, warning: Warning) {

@@ -18,52 +18,79 @@ pub(super) fn read(
     is_whole: bool,
     is_in_list: bool,
 ) -> Option<RestrictionSigns> {
+    // A word in a URL, a search string or a file name says nothing about this text.
     let is_phrase = words(context.term).nth(1).is_some();
     let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
     if context.is_in_url() || is_searched_for(context) || !is_phrase && (is_quoted || context.is_glued()) {
         return None;
     }
+
+    // The term restricts if it stands where a marking would, or if a sentence applies it to this text.
     let subject = context.subject();
     let ends = context.ends_clause();
-    let begins = words(context.clause_before()).all(|word| is(word, ContextWord::Lead));
-    let continues =
-        context.next_word().is_some_and(|word| is(word, ContextWord::Continuation) || is(word, ContextWord::This));
-    let is_statement = subject.is_some() && (ends || continues);
-    let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
-    let (tlp, counts) = match term {
-        HintKeyword::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
-        HintKeyword::Stamp(tlp) if is_phrase => {
-            (tlp, begins && (ends || continues) || is_in_capitals(context.term) && ends)
+    let continues = has_continuation(context);
+    let (tlp, is_marking) = match term {
+        HintKeyword::Request(tlp) => {
+            (tlp, ends || (continues && (leads_clause(context) || is_in_capitals(context.term))))
         }
-        // "Confidential", "Example Corp Confidential", "strictly confidential", "Confidential report".
-        HintKeyword::Stamp(tlp) => {
-            let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
-            let is_stressed =
-                begins && !context.begins_clause() && context.sentence_before() == context.clause_before();
-            let mut rest = words(context.sentence_after());
-            let is_title =
-                is_heading && rest.next().is_some_and(|word| is(word, ContextWord::Document)) && rest.next().is_none();
-            (tlp, is_title || ends && (is_whole || is_heading || is_stressed || is_in_capitals(context.term)))
-        }
-        HintKeyword::WeakStamp(tlp) => {
-            let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));
-            let is_tag = context.before.ends_with('[') && context.after.starts_with(']');
-            let is_said = subject == Some(StatementSubject::Document) && ends;
-            if !(is_said || is_in_capitals(context.term) && (is_alone || is_tag)) {
-                return None;
-            }
-            (tlp, true)
-        }
+        HintKeyword::Stamp(tlp) if is_phrase => (tlp, is_phrase_stamp(context)),
+        HintKeyword::Stamp(tlp) => (tlp, (is_whole && ends) || is_word_stamp(context)),
+        HintKeyword::WeakStamp(tlp) if is_weak_stamp(context, subject) => (tlp, true),
         _ => return None,
     };
-    let is_about_public =
+    let is_statement = subject.is_some() && (ends || continues);
+
+    // In a list, it can also restrict in the middle of any sentence.
+    let is_mid_sentence = !is_marking && !is_statement;
+    if is_mid_sentence && !(is_in_list && restricts_in_sentence(term, context, is_phrase)) {
+        return None;
+    }
+
+    // "Do not share publicly" still allows sharing within the community.
+    let names_public =
         words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is(word, ContextWord::Public));
-    let is_in_sentence = is_in_list && !counts && !is_statement && restricts_in_sentence(term, context, is_phrase);
-    let tlp =
-        if is_about_public && (continues || is_in_sentence && !ends && tlp < Tlp::Red) { Tlp::Green } else { tlp };
+    let takes_audience = continues || (is_mid_sentence && !ends && tlp < Tlp::Red);
+    let level = if names_public && takes_audience { Tlp::Green } else { tlp };
+
     let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
-    (counts || is_statement || is_in_sentence)
-        .then(|| RestrictionSigns { is_about_document, ..RestrictionSigns::suspecting(tlp) })
+    Some(RestrictionSigns { is_about_document, ..RestrictionSigns::suspecting(level) })
+}
+
+/// Whether nothing but words such as "please" and "strictly" precede the term in its clause.
+fn leads_clause(context: TermContext<'_>) -> bool {
+    words(context.clause_before()).all(|word| is(word, ContextWord::Lead))
+}
+
+/// Whether a word such as "outside" or "this" follows the term.
+fn has_continuation(context: TermContext<'_>) -> bool {
+    context.next_word().is_some_and(|word| is(word, ContextWord::Continuation) || is(word, ContextWord::This))
+}
+
+/// Whether a phrase such as "for internal use only" is used as a stamp.
+fn is_phrase_stamp(context: TermContext<'_>) -> bool {
+    let ends = context.ends_clause();
+    (leads_clause(context) && (ends || has_continuation(context))) || (is_in_capitals(context.term) && ends)
+}
+
+/// Whether one word is used as a stamp: "Example Corp Confidential", "strictly confidential", "Confidential report".
+fn is_word_stamp(context: TermContext<'_>) -> bool {
+    let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
+    let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
+    let is_stressed =
+        leads_clause(context) && !context.begins_clause() && context.sentence_before() == context.clause_before();
+
+    let mut rest = words(context.sentence_after());
+    let is_title =
+        is_heading && rest.next().is_some_and(|word| is(word, ContextWord::Document)) && rest.next().is_none();
+    is_title || (context.ends_clause() && (is_heading || is_stressed || is_in_capitals(context.term)))
+}
+
+/// Whether a common word is used as a stamp: `INTERNAL` alone or in brackets, or "this report is internal".
+fn is_weak_stamp(context: TermContext<'_>, subject: Option<StatementSubject>) -> bool {
+    let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));
+    let is_tag = context.before.ends_with('[') && context.after.starts_with(']');
+    let describes_document = subject == Some(StatementSubject::Document) && context.ends_clause();
+    describes_document || (is_in_capitals(context.term) && (is_alone || is_tag))
 }
 
 /// Whether a term in a sentence is a restriction, unlike in "steals confidential data" or "the families do not share code".
@@ -75,6 +102,7 @@ fn restricts_in_sentence(term: HintKeyword, context: TermContext<'_>, is_phrase:
     {
         return false;
     }
+
     let object = if matches!(term, HintKeyword::Request(_)) { context.next_word() } else { previous };
     let is_predicate = previous.is_some_and(|word| is(word, ContextWord::Link) && word != "a" && word != "and")
         || context.ends_clause() && !context.after.starts_with(',');
@@ -105,21 +133,28 @@ pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
     if context.is_in_url() || is_searched_for(context) {
         return false;
     }
+
     let is_verb = |word: &&str| ["is", "was", "are", "ist", "est"].contains(word);
     if let Some(verb) = context.next_word().filter(is_verb) {
         let named = context.after.split_once(verb).and_then(|(_, rest)| rest.split_whitespace().next());
         return named.is_some_and(has_identifier);
     }
+
+    // Otherwise it must be a heading, with its value after the colon or in the next line.
     let Some((name, value)) = context.sentence_after().split_once([':', '=']) else { return false };
     let value = if value.contains(is_letter) { value } else { below };
-    // Reports list the countries and sectors of "victims", and name the organisation of a "victim".
-    let is_one =
-        ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(context.term));
-    let is_name = is_one
-        && !words(value).all(|word| is(word, ContextWord::Generic))
-        && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
+
     let is_heading = words(name.split('(').next().unwrap_or_default()).all(|word| is(word, ContextWord::Subject));
     is_heading
         && names_victim(&[context.clause_before(), context.term].concat())
-        && (is_name || value.split_whitespace().take(2).any(has_identifier))
+        && (is_victim_name(context.term, value) || value.split_whitespace().take(2).any(has_identifier))
+}
+
+/// Whether the value after a word for a victim is the name of an organisation.
+fn is_victim_name(term: &str, value: &str) -> bool {
+    // Reports list the countries and sectors of "victims", and name the organisation of a "victim".
+    let is_singular = ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(term));
+    is_singular
+        && !words(value).all(|word| is(word, ContextWord::Generic))
+        && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()))
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use cresset_protocol::object::marking::Tlp;
 
 use super::context::TermContext;
-use super::labels::{self, LEGEND_COLOURS_MIN};
+use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
 use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
 use super::vocabulary::{HintKeyword, colour_at, is, is_any, term_at};
@@ -45,17 +45,19 @@ pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, RestrictionSigns> {
     lines_with_signs(text, ScanOptions { is_cell: false, is_in_list: true })
 }
 
-fn lines_with_signs(text: &str, setting: ScanOptions) -> BTreeMap<usize, RestrictionSigns> {
+fn lines_with_signs(text: &str, options: ScanOptions) -> BTreeMap<usize, RestrictionSigns> {
     let text = fold(text);
     let mut lines = BTreeMap::<usize, RestrictionSigns>::new();
     let mut position = 0;
     let mut line = 0;
-    scan(&text, setting, &mut |at, signs| {
+    scan(&text, options, &mut |at, signs| {
         // Hints deferred as a possible TLP legend are reported last, so restart the line count.
         if at < position {
-            (position, line) = (0, 0);
+            position = 0;
+            line = 0;
         }
-        (position, line) = (at, line + slice(&text, position..at).matches('\n').count());
+        line += slice(&text, position..at).matches('\n').count();
+        position = at;
         lines.entry(line).and_modify(|known| *known = known.and(signs)).or_insert(signs);
     });
     lines
@@ -111,7 +113,9 @@ pub(crate) fn without_signs(text: &str) -> String {
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
         let is_glue = is_any(word, &[Filler, Conjunction, This, Document]);
-        others.extend((term.is_none() && !is_glue).then_some(word));
+        if term.is_none() && !is_glue {
+            others.push(word);
+        }
     }
     others.join(" ")
 }
@@ -144,77 +148,112 @@ impl TlpLegendBuffer {
 }
 
 /// Reports each restriction hint in a folded text with its position.
-fn scan(text: &str, setting: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
+fn scan(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
     let mut legend = TlpLegendBuffer::default();
-    let mut at = 0;
-    while let Some(word) = next_word(text, at) {
-        at = word.end;
+    let mut position = 0;
+
+    while let Some(word) = next_word(text, position) {
+        position = word.end;
         let Some((term, end)) = term_at(text, &word) else { continue };
-        let (signs, defined, is_marking) = match term {
-            HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Joined => {
-                let scheme = word.start..if term == HintKeyword::Joined { word.start + "tlp".len() } else { end };
-                let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
-                let Some(found) = labels::read(text, scheme, is_pap, setting.is_in_list) else { continue };
-                at = at.max(found.end);
-                (found.signs, found.defined, found.is_marking)
-            }
-            _ => {
-                let Some(signs) = without_label(text, term, word.start..end, setting) else { continue };
-                at = end;
-                (signs, None, signs.is_about_document || signs.victim)
-            }
-        };
-        let is_in_entry = defined.is_some()
-            || word.start < legend.until && !is_marking && !TermContext::of(text, word.start..at).stands_out();
-        match signs {
-            _ if signs.is_empty() => {}
-            _ if is_in_entry && legend.signs.len() < LEGEND_SIGNS_MAX => {
-                legend.signs.push((word.start, signs, defined))
-            }
-            _ => report(word.start, signs),
+        let Some(hint) = read_hint(text, term, &word, end, options) else { continue };
+        position = position.max(hint.end);
+
+        // A legend that explains the TLP colours restricts nothing. Defer the hints that may be part of one.
+        let is_in_legend_entry = hint.defined.is_some()
+            || (word.start < legend.until
+                && !hint.is_marking
+                && !TermContext::of(text, word.start..position).stands_out());
+        if hint.defined.is_some() {
+            legend.until = position + ENTRY_BYTES_MAX;
         }
-        if defined.is_some() {
-            legend.until = at + ENTRY_BYTES_MAX;
+
+        if hint.signs.is_empty() {
+            continue;
+        }
+        if is_in_legend_entry && legend.signs.len() < LEGEND_SIGNS_MAX {
+            legend.signs.push((word.start, hint.signs, hint.defined));
+        } else {
+            report(word.start, hint.signs);
         }
     }
+
     if !legend.signs.is_empty() {
         legend.finish(report);
     }
 }
 
-fn without_label(text: &str, term: HintKeyword, range: Range<usize>, setting: ScanOptions) -> Option<RestrictionSigns> {
-    match term {
-        HintKeyword::Colour(_) => {
-            let (colour, end) = colour_at(text, &range)?;
-            let context = TermContext::of(text, range.start..end);
-            // "Fake invoice (red)" may only describe the invoice.
-            let may_describe =
-                !is_in_capitals(context.term) && context.before.contains(is_letter) && !has_identifier(context.before);
-            match stamps::is_bracketed(context) && stamps::restricts_alone(colour, context.term) {
-                true if setting.is_cell && may_describe => Some(RestrictionSigns::suspecting(colour)),
-                true if setting.is_cell => Some(RestrictionSigns::stating(colour)),
-                true if is_in_capitals(context.term) => Some(RestrictionSigns::suspecting(colour)),
-                _ => None,
-            }
+/// Reads the hint that a known term may begin. The term runs from its first `word` to `end`.
+fn read_hint(
+    text: &str,
+    term: HintKeyword,
+    word: &Range<usize>,
+    end: usize,
+    options: ScanOptions,
+) -> Option<LabelMatch> {
+    let range = word.start..end;
+    let signs = match term {
+        HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Joined => {
+            // In `TLPRED`, the colour begins inside the word.
+            let scheme_end = if term == HintKeyword::Joined { word.start + "tlp".len() } else { end };
+            let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
+            return labels::read(text, word.start..scheme_end, is_pap, options.is_in_list);
         }
-        HintKeyword::Handling => {
-            assigned(TermContext::of(text, range)).map(|value| of_value(FieldKind::Handling, value))
+        HintKeyword::Colour(_) => read_bracketed_colour(text, range, options)?,
+        HintKeyword::Handling => of_value(FieldKind::Handling, assigned(TermContext::of(text, range))?),
+        HintKeyword::Victim => read_victim_mention(text, range),
+        HintKeyword::Request(_) | HintKeyword::Stamp(_) | HintKeyword::WeakStamp(_) => {
+            read_stamp_outside_lure(text, term, range, options)?
         }
-        HintKeyword::Victim => {
-            let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
-            let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
-            stamps::introduces_victim(TermContext::of(text, range), below)
-                .then(|| RestrictionSigns { victim: true, ..RestrictionSigns::default() })
-        }
-        _ => {
-            let context = TermContext::of(text, range.clone());
-            let is_field = context.before.len() + range.len() + context.after.len() == text.len();
-            // A classification mark needs review even in a lure, which may be a stolen document.
-            stamps::read(term, context, text.len() <= range.len() + 2, setting.is_in_list)
-                .filter(|_| term == HintKeyword::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
-        }
+    };
+
+    if signs.is_empty() {
+        return None;
     }
-    .filter(|signs| !signs.is_empty())
+    Some(LabelMatch { signs, end, defined: None, is_marking: signs.is_about_document || signs.victim })
+}
+
+fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) -> Option<RestrictionSigns> {
+    let (colour, end) = colour_at(text, &range)?;
+    let context = TermContext::of(text, range.start..end);
+    if !stamps::is_bracketed(context) || !stamps::restricts_alone(colour, context.term) {
+        return None;
+    }
+
+    // "Fake invoice (red)" may only describe the invoice.
+    let may_describe =
+        !is_in_capitals(context.term) && context.before.contains(is_letter) && !has_identifier(context.before);
+    if options.is_cell && !may_describe {
+        Some(RestrictionSigns::stating(colour))
+    } else if options.is_cell || is_in_capitals(context.term) {
+        Some(RestrictionSigns::suspecting(colour))
+    } else {
+        None
+    }
+}
+
+fn read_victim_mention(text: &str, range: Range<usize>) -> RestrictionSigns {
+    let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
+    let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
+    let victim = stamps::introduces_victim(TermContext::of(text, range), below);
+    RestrictionSigns { victim, ..RestrictionSigns::default() }
+}
+
+fn read_stamp_outside_lure(
+    text: &str,
+    term: HintKeyword,
+    range: Range<usize>,
+    options: ScanOptions,
+) -> Option<RestrictionSigns> {
+    let context = TermContext::of(text, range.clone());
+    let is_whole_text = text.len() <= range.len() + 2;
+    let signs = stamps::read(term, context, is_whole_text, options.is_in_list)?;
+
+    // A classification mark needs review even in a lure, which may be a stolen document.
+    let is_field = context.before.len() + range.len() + context.after.len() == text.len();
+    if term != HintKeyword::Stamp(Tlp::Red) && quotation::is_quoted_lure(context, is_field) {
+        return None;
+    }
+    Some(signs)
 }
 
 /// The value in `sharing = "RED"` or `Classification level: Internal`.

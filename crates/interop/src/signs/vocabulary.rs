@@ -277,10 +277,10 @@ fn shape(word: &[u8]) -> usize {
 
 fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
     let mut buffer = [0; WORD_BYTES_MAX];
-    let small = buffer.get_mut(..word.len())?;
-    small.copy_from_slice(word);
-    small.make_ascii_lowercase();
-    map.get(&*small)
+    let lowercase = buffer.get_mut(..word.len())?;
+    lowercase.copy_from_slice(word);
+    lowercase.make_ascii_lowercase();
+    map.get(&*lowercase)
 }
 
 /// The longest term that begins with this word of a folded text, and where it ends.
@@ -290,6 +290,7 @@ pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Hint
     if dictionary.shapes.get(shape(first)) != Some(&true) {
         return None;
     }
+
     look_up(&dictionary.terms, first)?.iter().find_map(|(rest, term)| {
         let end = rest.iter().try_fold(word.end, |end, expected| {
             let reach = text.floor_char_boundary(end + GAP_BYTES_MAX + WORD_BYTES_MAX);
