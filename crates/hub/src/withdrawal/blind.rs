@@ -28,11 +28,15 @@ impl Withdrawals {
         let mut cases = self.cases()?;
         cases.retain(|case| case.since >= withdrawn_since);
         cases.sort_by_key(|case| Reverse(case.since));
+
         let mut withdrawals = Vec::new();
         for case in cases {
-            if !case.object.as_ref().map_or(Ok(false), &is_tracked)?
-                && let Some(publication) = self.publication(&case, published_until)?
+            if let Some(object) = &case.object
+                && is_tracked(object)?
             {
+                continue;
+            }
+            if let Some(publication) = self.publication(&case, published_until)? {
                 withdrawals.push(BlindWithdrawal { publication, class: case.class });
             }
         }
@@ -47,12 +51,13 @@ impl Withdrawals {
         if leaf.time > until {
             return Ok(None);
         }
+
         if case.origin != self.log.me {
             return Ok(Some(PublicationDigest::of_leaf(&leaf.hash())));
         }
+
         // Skip dropped copies: a re-imported version has the same root and must not be withdrawn.
-        let copy = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
-        let copy = copy.filter(|copy| copy.standing == ObjectStatus::Withdrawn);
+        let copy = case.load_copy(&self.store)?.filter(|copy| copy.standing == ObjectStatus::Withdrawn);
         Ok(copy.map(|copy| PublicationDigest::of_root(&copy.object_root)))
     }
 }

@@ -19,7 +19,7 @@ use super::class::is_stronger_class;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, is_withdrawn, rows};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::own_versions;
-use crate::catalog::{ChangeKind, Cursor, Follower, superseded};
+use crate::catalog::{Change, ChangeKind, Cursor, Follower, superseded};
 use crate::error::ServiceError;
 use crate::publish::derived::dependents::{self, Dependent, Parent};
 use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, lacking};
@@ -108,52 +108,69 @@ impl Withdrawals {
 
     fn examine_queued(&self) -> Result<bool, ServiceError> {
         let names = self.store.cursors.cursor_names(QUEUED)?;
-        let mut fault = None;
+        let mut last_error = None;
         for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
             let Some(input) = rows::get::<ObjectUuid>(&self.store, &name)? else { continue };
             match self.examine_dependents(&input, &ALL_VERSIONS) {
                 Ok(()) => self.store.cursors.remove_cursor(&name)?,
-                Err(error) => fault = Some(error),
+                Err(error) => last_error = Some(error),
             }
         }
-        fault.map_or(Ok(!names.is_empty()), Err)
+
+        match last_error {
+            Some(error) => Err(error),
+            None => Ok(!names.is_empty()),
+        }
     }
 
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
     fn examine_stored(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
         let follower = Follower::with_key(catalog.clone(), FEED);
+
+        // Once, start from the beginning, to discover the inputs of what earlier releases stored.
         if self.store.cursors.cursor(REWOUND)?.is_none() {
             follower.set_position(Cursor::START)?;
             self.store.cursors.change_cursors([rows::put(REWOUND.to_owned(), &self.log.now())])?;
         }
 
-        follower.advance(|changes| {
-            let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
-            let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
-            self.examine_received(received)?;
-            for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
-                if lineage::sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
-                    self.examine_undeclared(record)?;
-                }
-            }
-            if dependents::is_empty(&self.store)? {
-                return Ok(());
-            }
+        follower.advance(|changes| self.examine_changes(changes))
+    }
 
-            let uuids = stored.clone().map(|record| record.object.uuid);
-            let _declared = lineage::prefetch(&self.store, uuids.clone());
-            let _discovered = dependents::prefetch(&self.store, uuids);
-            for record in stored {
-                self.examine_dependents(&record.object.uuid, &(record.object.version..=record.object.version))?;
+    /// Checks the new versions in one page of the change feed, both as inputs and as derived objects.
+    fn examine_changes(&self, changes: &[Change]) -> Result<(), ServiceError> {
+        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
+
+        // Where no inputs were declared at this hub, they have to be discovered first.
+        self.examine_received(received)?;
+        for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
+            if lineage::sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
+                self.examine_undeclared(record)?;
             }
-            for record in own {
-                let sources = lineage::sources(&self.store, &record.object.uuid, record.object.version)?;
-                let dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
-                self.follow_inputs(sources.into_iter().flatten().map(dependent), &ALL_VERSIONS)?;
-            }
-            Ok(())
-        })
+        }
+        if dependents::is_empty(&self.store)? {
+            return Ok(());
+        }
+
+        let uuids = stored.clone().map(|record| record.object.uuid);
+        let _declared = lineage::prefetch(&self.store, uuids.clone());
+        let _discovered = dependents::prefetch(&self.store, uuids);
+
+        // A new version may restrict what was derived from its predecessors.
+        for record in stored {
+            let ObjectRef { uuid, version, .. } = record.object;
+            self.examine_dependents(&uuid, &(version..=version))?;
+        }
+
+        // An input of an own version may have been withdrawn before that version was signed.
+        for record in own {
+            let sources =
+                lineage::sources(&self.store, &record.object.uuid, record.object.version)?.unwrap_or_default();
+            let to_dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
+            self.follow_inputs(sources.into_iter().map(to_dependent), &ALL_VERSIONS)?;
+        }
+        Ok(())
     }
 
     fn examine_received(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
@@ -203,7 +220,8 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Returns whether the copy no longer waits for a parent.
+    /// Checks a received copy that arrived before one of its parents, and hides it if that parent was withdrawn or
+    /// superseded. Returns whether the copy no longer waits for a parent.
     fn settle_early(&self, copy: &ObjectRef) -> Result<bool, ServiceError> {
         let copies = self.store.catalog.object_records(&copy.uuid)?;
         let served = copies.iter().find(|record| record.object == *copy && record.standing == ObjectStatus::Admitted);
@@ -212,7 +230,10 @@ impl Withdrawals {
         // A hub that was away never opens an input that was taken back, and knows only its leaf.
         let parents = dependents::parents(&self.publisher, record)?;
         for parent in unopened(record, &parents) {
-            let has_case = parent.index.map_or(Ok(false), |index| is_withdrawn(&self.store, &parent.log, index))?;
+            let has_case = match parent.index {
+                Some(index) => is_withdrawn(&self.store, &parent.log, index)?,
+                None => false,
+            };
             if has_case || superseded::has_ended(&self.store, &parent.leaf)? {
                 self.hide_received(record)?;
                 return Ok(true);
@@ -236,30 +257,37 @@ impl Withdrawals {
         self.follow_inputs(dependents::of_input(&self.publisher, input)?, among)
     }
 
-    /// Takes back each dependent whose input is withdrawn, or is restricted by a version in `among`.
+    /// Withdraws or hides each derived object whose input is withdrawn, no longer shared, or restricted by one of
+    /// `input_versions`.
     fn follow_inputs(
         &self,
         dependents: impl IntoIterator<Item = Dependent>,
-        among: &RangeInclusive<ObjectVersion>,
+        input_versions: &RangeInclusive<ObjectVersion>,
     ) -> Result<(), ServiceError> {
         let catalog = &self.publisher.catalog;
         let now = self.log.now();
-        let mut compared = BTreeMap::new();
+
+        // Many objects may share an input, whose versions are then compared only once.
+        let mut raised_by_input = BTreeMap::new();
         for dependent in dependents {
             if let Some(class) = self.withdrawal_of_input(&dependent)? {
                 self.take_back(&dependent, class, INPUT_WITHDRAWN)?;
                 continue;
             }
+
+            // Skip the comparison if even its strongest result would change nothing.
             if !self.would_change(&dependent.record, Class::SourceProtection)? {
                 continue;
             }
 
             // An input can arrive after its later versions.
-            let among = if *among.start() == dependent.source.version { &ALL_VERSIONS } else { among };
-            let raised = match compared.entry(dependent.source) {
+            let input_versions =
+                if *input_versions.start() == dependent.source.version { &ALL_VERSIONS } else { input_versions };
+            let raised = match raised_by_input.entry(dependent.source) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => new.insert(RaisedParts::since(catalog, &dependent.source, among, now)?),
+                Entry::Vacant(new) => new.insert(RaisedParts::since(catalog, &dependent.source, input_versions, now)?),
             };
+
             if let Some(class) = self.restriction_of_input(&dependent, raised)? {
                 self.take_back(&dependent, class, INPUT_RESTRICTED)?;
             } else if self.has_lost_subject(&dependent)? {
@@ -293,7 +321,7 @@ impl Withdrawals {
         }
 
         let versions = self.publisher.catalog.versions(&source.uuid)?;
-        let had_content = versions.iter().any(|it| it.object.version == source.version && it.units > 1);
+        let had_content = versions.iter().any(|copy| copy.object.version == source.version && copy.units > 1);
         Ok(had_content && versions.last().is_some_and(|newest| newest.units == 1))
     }
 
@@ -320,7 +348,7 @@ impl Withdrawals {
         let versions = own_versions(&self.publisher.catalog, &source.uuid)?;
         let is_kept =
             versions.iter().any(|own| own.object.version == source.version && own.standing == ObjectStatus::Own);
-        Ok(class.filter(|_| !is_kept))
+        Ok(if is_kept { None } else { class })
     }
 
     /// Whether the current version of a declared input has, as a whole, a restriction that the dependent lacks.
@@ -331,7 +359,9 @@ impl Withdrawals {
 
         let catalog = &self.publisher.catalog;
         let current = catalog.current(&dependent.source.uuid)?.live();
-        let Some(later) = current.filter(|it| it.object.version > dependent.source.version) else { return Ok(false) };
+        let Some(later) = current.filter(|copy| copy.object.version > dependent.source.version) else {
+            return Ok(false);
+        };
         let classes = container_class(catalog, &dependent.record)?.zip(container_class(catalog, &later)?);
         Ok(classes.is_some_and(|(derived, input)| lacking(&derived, &input, self.log.now()).is_some()))
     }
@@ -357,8 +387,8 @@ impl Withdrawals {
         }
 
         let object = record.object;
-        let order = LocalWithdrawalRequest::new(object.uuid, class, reason, "an input");
-        self.withdraw_up_to(&order, object.version)?;
+        let request = LocalWithdrawalRequest::new(object.uuid, class, reason, "an input");
+        self.withdraw_up_to(&request, object.version)?;
         tracing::warn!(object = %object.uuid.hyphenated(), input = %source.uuid.hyphenated(), reason, "a derived object is withdrawn");
         Ok(())
     }

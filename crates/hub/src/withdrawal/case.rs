@@ -53,9 +53,24 @@ impl WithdrawalCase {
         rows::get(store, &rows::of_leaf(CASE, log, index))
     }
 
-    pub(super) fn save(&self, is_open: bool, update: &mut WithdrawalBatch) {
+    /// The record of the withdrawn copy, if this hub has one.
+    pub(super) fn load_copy(&self, store: &Store) -> Result<Option<ObjectRecord>, StoreError> {
+        match &self.object {
+            Some(object) => store.objects.object(object),
+            None => Ok(None),
+        }
+    }
+
+    /// Stores the case as one with data still to be destroyed.
+    pub(super) fn save_as_open(&self, update: &mut WithdrawalBatch) {
         update.cursors.push(rows::put(rows::of_leaf(CASE, &self.log, self.index), self));
-        update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), is_open.then(Vec::new)));
+        update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), Some(Vec::new())));
+    }
+
+    /// Stores the case as one in which nothing is left to do.
+    pub(super) fn save_as_closed(&self, update: &mut WithdrawalBatch) {
+        update.cursors.push(rows::put(rows::of_leaf(CASE, &self.log, self.index), self));
+        update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), None));
     }
 
     /// Whether nothing may be deleted until a person confirms it.
@@ -83,10 +98,11 @@ impl Withdrawals {
 
     /// The withdrawal cases of an object's stored versions, oldest version first.
     pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<WithdrawalCase>, StoreError> {
-        let case = |record: &ObjectRecord| {
-            WithdrawalCase::get(&self.store, &record.object.log, record.object.index).transpose()
-        };
-        self.store.catalog.object_records(uuid)?.iter().filter_map(case).collect()
+        let mut cases = Vec::new();
+        for record in self.store.catalog.object_records(uuid)? {
+            cases.extend(WithdrawalCase::get(&self.store, &record.object.log, record.object.index)?);
+        }
+        Ok(cases)
     }
 
     /// The class with which the newest withdrawn version of an object was withdrawn.
@@ -102,6 +118,7 @@ impl Withdrawals {
         if let Some(case) = WithdrawalCase::get(&self.store, log, index)? {
             return self.state(&case);
         }
+
         // A hub that never received a TLP:RED delivery cannot recognise its withdrawal, and has nothing to delete.
         let is_direct = self.store.logs.entry(log, index).is_ok_and(|entry| entry.header.is_none());
         Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
@@ -116,6 +133,7 @@ impl Withdrawals {
         if let Some(hold) = self.legal_hold(&object.uuid)? {
             return Ok(Receipt::Held(hold.ground));
         }
+
         Ok(match case.class.0 {
             _ if case.is_confirmed => Receipt::Scheduled(case.since),
             Class::Error => Receipt::Revoked,

@@ -27,33 +27,40 @@ impl ViewedVersion {
 }
 
 impl Withdrawals {
-    /// Adds the other copies of each withdrawn version, and those of earlier versions.
+    /// Extends received withdrawals to the other copies of each withdrawn version, and to those of earlier
+    /// versions. An owner that was restored from a backup may not know all copies that it sent.
     pub(super) fn with_other_copies(
         &self,
         mut withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
     ) -> Result<Vec<(LoggedWithdrawal, Option<ObjectRecord>)>, StoreError> {
         // By object, because a feed is withdrawn with thousands of editions.
         let mut by_object = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let mut named = BTreeSet::new();
-        for (found, _) in &withdrawn {
-            named.insert((found.log, found.index, found.class));
-            if let Some(viewed) = self.version_of_view(&found.log, found.index)?.filter(|viewed| !viewed.may_return) {
-                by_object.entry((viewed.uuid, found.class)).or_default().insert(viewed.version, (viewed, *found));
+        let mut already_withdrawn = BTreeSet::new();
+        for (withdrawal, _) in &withdrawn {
+            already_withdrawn.insert((withdrawal.log, withdrawal.index, withdrawal.class));
+
+            // An imported version may be released again, so its withdrawal covers only the view that it names.
+            if let Some(viewed) = self.version_of_view(&withdrawal.log, withdrawal.index)?
+                && !viewed.may_return
+            {
+                let versions = by_object.entry((viewed.uuid, withdrawal.class)).or_default();
+                versions.insert(viewed.version, (viewed, *withdrawal));
             }
         }
 
         for ((uuid, class), versions) in by_object {
-            let Some((newest, found)) = versions.values().next_back() else { continue };
-            let served = self.publisher.catalog.current(&uuid)?.live().map(|copy| copy.object.version);
+            let Some((newest, withdrawal)) = versions.values().next_back() else { continue };
+            let served_version = self.publisher.catalog.current(&uuid)?.live().map(|copy| copy.object.version);
 
             for copy in self.store.catalog.object_records(&uuid)? {
                 let ObjectRef { version, log, index, .. } = copy.object;
                 // A stricter version uses this class for selected views, and leaves other outdated versions alone.
-                let is_meant =
-                    class != Class::SourceProtection || versions.contains_key(&version) || served == Some(version);
+                let is_in_scope = class != Class::SourceProtection
+                    || versions.contains_key(&version)
+                    || served_version == Some(version);
 
-                if is_meant && newest.covers(&copy) && !named.contains(&(log, index, class)) {
-                    withdrawn.push((LoggedWithdrawal { log, index, ..*found }, Some(copy)));
+                if is_in_scope && newest.covers(&copy) && !already_withdrawn.contains(&(log, index, class)) {
+                    withdrawn.push((LoggedWithdrawal { log, index, ..*withdrawal }, Some(copy)));
                 }
             }
         }

@@ -43,6 +43,35 @@ pub enum DestructionScope {
     From(HubId),
 }
 
+/// What happens to the copies in a batch that have no legal hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UnheldCopies {
+    Destroy,
+    /// Only the holds are logged: the end of a hold alone must not trigger destruction.
+    Keep,
+}
+
+/// Withdrawal cases, sorted by what has to be done about them now.
+#[derive(Default)]
+struct DestructionPlan {
+    /// Envelopes to delete.
+    envelopes: Vec<HeaderDigest>,
+    /// Cases with nothing left to destroy.
+    finished: Vec<FinishedCase>,
+    /// Copies that a legal hold keeps.
+    held: Vec<ObjectRecord>,
+    /// Copies to destroy.
+    due: Vec<(WithdrawalCase, ObjectRecord)>,
+    /// When the other copies become due.
+    deadlines: BTreeSet<UnixSeconds>,
+}
+
+struct FinishedCase {
+    case: WithdrawalCase,
+    /// The time of destruction to record, if any.
+    destroyed: Option<UnixSeconds>,
+}
+
 /// Destroys withdrawn copies when they are due, for as long as the node runs.
 pub async fn destroy_when_due(service: Arc<Withdrawals>) {
     loop {
@@ -54,6 +83,7 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
             tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
             None
         });
+
         let until_next = next.map(|next| Duration::from_secs(next.0.saturating_sub(service.log.now().0).max(1)));
         let _ = tokio::time::timeout(until_next.unwrap_or(PERIOD).min(PERIOD), service.due.notified()).await;
     }
@@ -68,71 +98,114 @@ impl Withdrawals {
     ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         let mut outcomes = Vec::with_capacity(records.len());
         for records in records.chunks(LEAVES_PER_APPEND) {
-            outcomes.extend(self.destroy_some(records, cause, true)?);
+            outcomes.extend(self.destroy_batch(records, cause, UnheldCopies::Destroy)?);
         }
         Ok(outcomes)
     }
 
-    /// Destroys one batch. If `is_due` is false, only logs legal holds: the end of a hold alone must not trigger destruction.
-    fn destroy_some(
+    /// Destroys one batch of copies and logs that. A copy under a legal hold is only hidden, and the hold is logged.
+    fn destroy_batch(
         &self,
         records: &[ObjectRecord],
         cause: EraseCause,
-        is_due: bool,
+        unheld: UnheldCopies,
     ) -> Result<Vec<DestructionOutcome>, ServiceError> {
+        // The suppression list is computed from the content, so it has to be complete before the content goes.
         self.publisher.suppressions.catch_up()?;
         let _destroying = self.destroying.lock();
         let now = self.log.now();
+
         let mut update = WithdrawalBatch::default();
         let mut outcomes = Vec::new();
-        let mut own = Vec::new();
+        let mut own_copies = Vec::new();
         let mut envelopes = Vec::new();
         for object in records.iter().map(|record| record.object) {
+            // A copy without its data key is destroyed already.
             let Some(record) = self.store.objects.object(&object)?.filter(|record| record.data_key.is_some()) else {
                 outcomes.push(DestructionOutcome::Destroyed);
                 continue;
             };
-            let ground = self.legal_hold(&object.uuid)?.map(|hold| hold.ground);
-            if ground.is_none() && !is_due {
-                continue;
+
+            if let Some(hold) = self.legal_hold(&object.uuid)? {
+                if !self.is_ground_stated(&record, &hold.ground)? {
+                    self.queue_erase_statement(&record, cause, now, Some(hold.ground.clone()), &mut update)?;
+                    self.hide_in(&record, &mut update)?;
+                }
+                outcomes.push(DestructionOutcome::Held(hold.ground));
+            } else if unheld == UnheldCopies::Destroy {
+                self.queue_erase_statement(&record, cause, now, None, &mut update)?;
+                update.erased.push(object);
+                envelopes.extend(record.header);
+                if record.origin == self.log.me {
+                    own_copies.push(record);
+                }
+                outcomes.push(DestructionOutcome::Destroyed);
             }
-            outcomes.push(ground.clone().map_or(DestructionOutcome::Destroyed, DestructionOutcome::Held));
-            let stated = rows::of_leaf(STATED_GROUND, &object.log, object.index);
-            if ground.is_some() && ground == rows::get(&self.store, &stated)? {
-                continue;
-            }
-            update.cursors.push((stated, ground.as_ref().map(codec::encode)));
-            if record.origin != self.log.me {
-                let target = self.leaf_of(&record)?;
-                let extent = ErasedExtent::Payload;
-                let statement = SlotStatement::Erase { target, extent, cause, at: now, kept_on: ground.clone() };
-                update.statements.push(codec::encode(&statement));
-            }
-            if ground.is_some() {
-                self.hide_in(&record, &mut update)?;
-                continue;
-            }
-            update.erased.push(object);
-            envelopes.extend(record.header);
-            own.extend((record.origin == self.log.me).then_some(record));
         }
+
         // Log the ERASE leaves first, so that a hub restored from a backup destroys its copy again.
-        let mut targets = Vec::new();
-        for record in &own {
-            let views = self.publisher.catalog.views_of(record)?;
-            envelopes.extend(views.iter().filter_map(|view| view.envelope));
-            // An ERASE leaf is public, and must not reveal a direct delivery.
-            let announced: Vec<LeafRef> = views.iter().filter(|view| !view.is_direct).map(|view| view.leaf).collect();
-            targets.extend(if announced.is_empty() { vec![self.leaf_of(record)?] } else { announced });
-        }
-        for targets in targets.chunks(LEAVES_PER_APPEND) {
-            self.append(|| targets.iter().map(|target| self.erase_leaf(target, cause, now)).collect())?;
-        }
+        let own_envelopes = self.log_own_erasures(&own_copies, cause, now)?;
+        envelopes.extend(own_envelopes);
+
         self.store.envelopes.erase_envelopes(&envelopes)?;
         if !update.cursors.is_empty() {
             self.store.update(update)?;
         }
         Ok(outcomes)
+    }
+
+    /// Whether this legal ground is the one that was last stated for a copy.
+    fn is_ground_stated(&self, record: &ObjectRecord, ground: &str) -> Result<bool, StoreError> {
+        let key = rows::of_leaf(STATED_GROUND, &record.object.log, record.object.index);
+        Ok(rows::get::<String>(&self.store, &key)?.as_deref() == Some(ground))
+    }
+
+    /// Records that a copy is destroyed, or kept on a legal ground. Only a received copy needs a statement in the log.
+    fn queue_erase_statement(
+        &self,
+        record: &ObjectRecord,
+        cause: EraseCause,
+        at: UnixSeconds,
+        kept_on: Option<String>,
+        update: &mut WithdrawalBatch,
+    ) -> Result<(), StoreError> {
+        let key = rows::of_leaf(STATED_GROUND, &record.object.log, record.object.index);
+        update.cursors.push((key, kept_on.as_ref().map(codec::encode)));
+
+        if record.origin != self.log.me {
+            let target = self.leaf_of(record)?;
+            let statement = SlotStatement::Erase { target, extent: ErasedExtent::Payload, cause, at, kept_on };
+            update.statements.push(codec::encode(&statement));
+        }
+        Ok(())
+    }
+
+    /// Appends the ERASE leaves for copies that this hub published, and returns the envelopes of their views.
+    fn log_own_erasures(
+        &self,
+        copies: &[ObjectRecord],
+        cause: EraseCause,
+        now: UnixSeconds,
+    ) -> Result<Vec<HeaderDigest>, ServiceError> {
+        let mut envelopes = Vec::new();
+        let mut targets = Vec::new();
+        for record in copies {
+            let views = self.publisher.catalog.views_of(record)?;
+            envelopes.extend(views.iter().filter_map(|view| view.envelope));
+
+            // An ERASE leaf is public, and must not reveal a direct delivery.
+            let announced: Vec<LeafRef> = views.iter().filter(|view| !view.is_direct).map(|view| view.leaf).collect();
+            if announced.is_empty() {
+                targets.push(self.leaf_of(record)?);
+            } else {
+                targets.extend(announced);
+            }
+        }
+
+        for batch in targets.chunks(LEAVES_PER_APPEND) {
+            self.append(|| batch.iter().map(|target| self.erase_leaf(target, cause, now)).collect())?;
+        }
+        Ok(envelopes)
     }
 
     fn erase_leaf(&self, target: &LeafRef, cause: EraseCause, erased: UnixSeconds) -> Result<NewLeaf, ServiceError> {
@@ -152,69 +225,107 @@ impl Withdrawals {
 
     /// Confirms and performs the destruction of withdrawn copies, except under a legal hold. Returns the updated cases.
     pub fn confirm(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, ServiceError> {
-        let cases = {
-            let _cases = self.cases.lock();
-            let mut cases = match selection {
-                DestructionScope::Object(uuid) => self.cases_of(&uuid)?,
-                DestructionScope::From(hub) => {
-                    let is_asked = |case: &WithdrawalCase| case.object.is_none() || case.class.0 != Class::Error;
-                    self.open_cases()?.into_iter().filter(|case| case.origin == hub && is_asked(case)).collect()
-                }
-            };
-            let mut update = WithdrawalBatch::default();
-            for case in &mut cases {
-                case.is_confirmed = true;
-                case.save(true, &mut update);
-                self.queue_case(case, &mut update);
-            }
-            self.store.update(update)?;
-            self.cascading.notify_one();
-            cases
-        };
+        let cases = self.mark_confirmed(selection)?;
         self.settle(cases.clone())?;
-        let current =
-            cases.iter().filter_map(|case| WithdrawalCase::get(&self.store, &case.log, case.index).transpose());
-        Ok(current.collect::<Result<_, _>>()?)
+
+        let mut updated = Vec::new();
+        for case in &cases {
+            updated.extend(WithdrawalCase::get(&self.store, &case.log, case.index)?);
+        }
+        Ok(updated)
+    }
+
+    /// Stores a person's confirmation in the selected cases, and returns them.
+    fn mark_confirmed(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, StoreError> {
+        let _cases = self.cases.lock();
+        let mut cases = match selection {
+            DestructionScope::Object(uuid) => self.cases_of(&uuid)?,
+            DestructionScope::From(hub) => {
+                // A withdrawal for an error does not ask for the stored copy to be destroyed.
+                let is_requested = |case: &WithdrawalCase| case.object.is_none() || case.class.0 != Class::Error;
+                self.open_cases()?.into_iter().filter(|case| case.origin == hub && is_requested(case)).collect()
+            }
+        };
+
+        let mut update = WithdrawalBatch::default();
+        for case in &mut cases {
+            case.is_confirmed = true;
+            case.save_as_open(&mut update);
+            self.queue_case(case, &mut update);
+        }
+
+        self.store.update(update)?;
+        self.cascading.notify_one();
+        Ok(cases)
     }
 
     /// Destroys the copies and envelopes that are due, and returns the next deadline.
     pub(super) fn settle(&self, cases: Vec<WithdrawalCase>) -> Result<Option<UnixSeconds>, ServiceError> {
         let now = self.log.now();
-        let mut held = Vec::new();
-        let mut envelopes = Vec::new();
-        let mut due = Vec::new();
-        let mut closed = Vec::new();
-        let mut deadlines = BTreeSet::new();
+        let plan = self.plan_destruction(cases, now)?;
+
+        self.store.envelopes.erase_envelopes(&plan.envelopes)?;
+        self.close(plan.finished)?;
+        self.destroy_batch(&plan.held, EraseCause::Withdrawn, UnheldCopies::Keep)?;
+
+        // Handle local copies separately, because only they need the log writer.
+        let (own, received): (Vec<_>, Vec<_>) = plan.due.into_iter().partition(|(case, _)| case.origin == self.log.me);
+        self.destroy_and_close(received, now)?;
+        self.destroy_and_close(own, now)?;
+
+        Ok(plan.deadlines.first().copied())
+    }
+
+    /// Sorts withdrawal cases by what has to be done about them at `now`. Changes nothing.
+    fn plan_destruction(&self, cases: Vec<WithdrawalCase>, now: UnixSeconds) -> Result<DestructionPlan, StoreError> {
+        let mut plan = DestructionPlan::default();
         for case in cases {
-            let state = self.state(&case)?;
-            let envelope = self.envelope_of(&case)?;
-            let keeps_envelope = case.is_stopped()
-                && envelope.map_or(Ok(false), |digest| self.store.envelopes.holds_envelope(&digest))?;
-            envelopes.extend(envelope.filter(|_| !keeps_envelope));
-            let record = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
-            let is_gone = record.as_ref().is_none_or(|record| record.data_key.is_none());
-            match state {
-                Receipt::NoCopy if keeps_envelope => {}
-                Receipt::NoCopy | Receipt::Destroyed(_) | Receipt::Revoked => closed.push((case, None)),
-                _ if is_gone => closed.push((case, Some(now))),
-                Receipt::Scheduled(at) if at > now => drop(deadlines.insert(at)),
-                Receipt::Scheduled(_) => due.extend(record.map(|record| (case, record))),
-                Receipt::Held(_) => held.extend(record),
-                Receipt::AwaitsPerson | Receipt::Unaware => {}
+            let receipt = self.state(&case)?;
+
+            // The envelope goes at once, unless the case waits for a person's confirmation.
+            let mut keeps_envelope = false;
+            if let Some(envelope) = self.envelope_of(&case)? {
+                keeps_envelope = case.is_stopped() && self.store.envelopes.holds_envelope(&envelope)?;
+                if !keeps_envelope {
+                    plan.envelopes.push(envelope);
+                }
+            }
+
+            let readable_copy = case.load_copy(&self.store)?.filter(|copy| copy.data_key.is_some());
+            match (receipt, readable_copy) {
+                (Receipt::NoCopy, _) if keeps_envelope => {}
+                (Receipt::NoCopy | Receipt::Destroyed(_) | Receipt::Revoked, _) => {
+                    plan.finished.push(FinishedCase { case, destroyed: None });
+                }
+                // The copy is gone already, for example because its retention ended.
+                (_, None) => plan.finished.push(FinishedCase { case, destroyed: Some(now) }),
+                (Receipt::Scheduled(deadline), Some(_)) if deadline > now => {
+                    plan.deadlines.insert(deadline);
+                }
+                (Receipt::Scheduled(_), Some(copy)) => plan.due.push((case, copy)),
+                (Receipt::Held(_), Some(copy)) => plan.held.push(copy),
+                (Receipt::AwaitsPerson | Receipt::Unaware, Some(_)) => {}
             }
         }
-        self.store.envelopes.erase_envelopes(&envelopes)?;
-        // Handle local copies separately, because only they need the log writer.
-        let (own, received): (Vec<_>, Vec<_>) = due.into_iter().partition(|(case, _)| case.origin == self.log.me);
-        self.close(closed)?;
-        self.destroy_some(&held, EraseCause::Withdrawn, false)?;
-        for due in [received, own] {
-            let (cases, records): (Vec<WithdrawalCase>, Vec<ObjectRecord>) = due.into_iter().unzip();
-            let outcomes = cases.into_iter().zip(self.destroy(&records, EraseCause::Withdrawn)?);
-            let destroyed = outcomes.filter(|(_, outcome)| *outcome == DestructionOutcome::Destroyed);
-            self.close(destroyed.map(|(case, _)| (case, Some(now))).collect())?;
+        Ok(plan)
+    }
+
+    /// Destroys copies and closes their cases. A case stays open if a legal hold was placed meanwhile.
+    fn destroy_and_close(
+        &self,
+        due: Vec<(WithdrawalCase, ObjectRecord)>,
+        now: UnixSeconds,
+    ) -> Result<(), ServiceError> {
+        let (cases, copies): (Vec<WithdrawalCase>, Vec<ObjectRecord>) = due.into_iter().unzip();
+        let outcomes = self.destroy(&copies, EraseCause::Withdrawn)?;
+
+        let mut finished = Vec::new();
+        for (case, outcome) in cases.into_iter().zip(outcomes) {
+            if outcome == DestructionOutcome::Destroyed {
+                finished.push(FinishedCase { case, destroyed: Some(now) });
+            }
         }
-        Ok(deadlines.pop_first())
+        Ok(self.close(finished)?)
     }
 
     /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
@@ -224,16 +335,17 @@ impl Withdrawals {
     }
 
     /// Closes withdrawal cases, and records the time of destruction where one is given.
-    fn close(&self, cases: Vec<(WithdrawalCase, Option<UnixSeconds>)>) -> Result<(), StoreError> {
+    fn close(&self, cases: Vec<FinishedCase>) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let mut update = WithdrawalBatch::default();
-        for (case, destroyed) in cases {
+        for FinishedCase { case, destroyed } in cases {
             let Some(current) = WithdrawalCase::get(&self.store, &case.log, case.index)? else { continue };
             // A second withdrawal or a confirmation may have come meanwhile.
             if destroyed.is_some() || current == case {
-                WithdrawalCase { destroyed: current.destroyed.or(destroyed), ..current }.save(false, &mut update);
+                WithdrawalCase { destroyed: current.destroyed.or(destroyed), ..current }.save_as_closed(&mut update);
             }
         }
+
         if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
     }
 }

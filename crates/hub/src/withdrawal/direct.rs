@@ -34,21 +34,32 @@ impl Withdrawals {
     /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
     pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
         let catalog = &self.publisher.catalog;
-        let mut update = WithdrawalBatch::default();
         let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
         let follower = Follower::with_key(catalog.clone(), FEED);
         let after = follower.position()?.unwrap_or(Cursor::START);
         let page = catalog.feed(after, FEED_PAGE).next_page()?;
+
+        // Only TLP:RED objects are delivered directly.
         for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
             let record = &change.record;
-            match record.origin == self.log.me {
-                true => {
-                    let direct = self.publisher.catalog.views_of(record)?.into_iter().filter(|view| view.is_direct);
-                    views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
-                }
-                false => views.push((record.object.log, record.object.index)),
+            if record.origin == self.log.me {
+                let direct = catalog.views_of(record)?.into_iter().filter(|view| view.is_direct);
+                views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
+            } else {
+                views.push((record.object.log, record.object.index));
             }
         }
+
+        self.index_bindings(views)?;
+        if page.next != after {
+            follower.set_position(page.next)?;
+        }
+        Ok(page.more)
+    }
+
+    /// Stores, for each view and each class, the binding that its withdrawal would carry.
+    fn index_bindings(&self, views: Vec<(LogId, LeafIndex)>) -> Result<(), StoreError> {
+        let mut update = WithdrawalBatch::default();
         for (log, index) in views {
             let Some(opening) = self.store.logs.opening(&log, index)? else { continue };
             for class in Class::ALL {
@@ -56,16 +67,15 @@ impl Withdrawals {
                 update.cursors.push(rows::put(name, &(log, index, WithdrawCode(class))));
             }
             update.cursors.push((rows::of_leaf(EXPECTED, &log, index), None));
+
             // Rescan the log, because the withdrawal may have arrived before the delivery.
             self.follow_again_from(&log, index)?;
         }
+
         if !update.cursors.is_empty() {
             self.store.update(update)?;
         }
-        if page.next != after {
-            follower.set_position(page.next)?;
-        }
-        Ok(page.more)
+        Ok(())
     }
 }
 

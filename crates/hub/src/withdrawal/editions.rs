@@ -29,6 +29,7 @@ impl Withdrawals {
     ) -> Result<Vec<ObjectRecord>, StoreError> {
         let catalog = &self.publisher.catalog;
         let Some(last) = catalog.last_pruned(feed)? else { return Ok(Vec::new()) };
+
         let mut pruned = Vec::new();
         for record in own_versions(catalog, feed)? {
             let ObjectRef { version, log, index, .. } = record.object;
@@ -43,22 +44,50 @@ impl Withdrawals {
         Ok(pruned)
     }
 
-    /// Destroys a feed's outdated editions, unless it is under a legal hold. `needed` gets the times at which the editions were
+    /// Destroys a feed's outdated editions, unless it is under a legal hold. `select_needed` gets the times at which the editions were
     /// stored, oldest edition first, and returns the positions of those that must stay.
     pub fn prune_editions(
         &self,
         feed: &ObjectUuid,
-        needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
+        select_needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
     ) -> Result<(), ServiceError> {
         if self.legal_hold(feed)?.is_some() {
             return Ok(());
         }
+
+        // The origin has one copy of an edition for each release of it.
+        let copies = self.load_edition_copies(feed)?;
+        let editions = Vec::from_iter(copies.chunk_by(|one, other| one.object.version == other.object.version));
+        let stored_at: Vec<_> = editions.iter().filter_map(|edition| edition.last()).map(|copy| copy.stored).collect();
+        let needed = select_needed(&stored_at);
+
+        let older_count = editions.len().saturating_sub(NEWEST_KEPT);
+        let mut outdated = Vec::new();
+        for (position, edition) in editions.iter().enumerate().take(older_count) {
+            if !needed.contains(&position) {
+                outdated.extend_from_slice(edition);
+            }
+        }
+
+        // Each destruction compacts the database, so it waits for a batch.
+        if outdated.len() >= BATCH_MIN
+            && let Some(last) = outdated.last()
+        {
+            self.publisher.catalog.note_pruned(feed, last.object.version)?;
+            self.destroy(&outdated, EraseCause::Retention)?;
+        }
+        Ok(())
+    }
+
+    /// The copies of a feed's editions that are neither lost nor withdrawn, oldest first.
+    fn load_edition_copies(&self, feed: &ObjectUuid) -> Result<Vec<ObjectRecord>, ServiceError> {
         let catalog = &self.publisher.catalog;
         let mut copies = Vec::new();
         for record in self.store.catalog.object_records(feed)? {
             if record.is_content_lost() {
                 continue;
             }
+
             let is_kept = matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted)
                 || superseded::is_hidden(&self.store, &record)?;
             // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
@@ -66,17 +95,6 @@ impl Withdrawals {
                 copies.push(record);
             }
         }
-        // The origin has one copy of an edition for each release of it.
-        let editions = Vec::from_iter(copies.chunk_by(|one, other| one.object.version == other.object.version));
-        let needed =
-            needed(&Vec::from_iter(editions.iter().filter_map(|copies| copies.last().map(|copy| copy.stored))));
-        let older = editions.iter().enumerate().take(editions.len().saturating_sub(NEWEST_KEPT));
-        let outdated: Vec<ObjectRecord> =
-            older.filter(|(position, _)| !needed.contains(position)).flat_map(|(_, copies)| copies.to_vec()).collect();
-        if let Some(last) = outdated.last().filter(|_| outdated.len() >= BATCH_MIN) {
-            catalog.note_pruned(feed, last.object.version)?;
-            self.destroy(&outdated, EraseCause::Retention)?;
-        }
-        Ok(())
+        Ok(copies)
     }
 }

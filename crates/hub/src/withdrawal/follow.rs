@@ -1,26 +1,21 @@
-//! Scans every log for withdrawals, and stops serving the withdrawn objects.
+//! The holder's side of a withdrawal: scans every log for withdrawals, and passes them to `apply.rs`
+//! (`protocol-spec/13-withdrawal.md`, 13.1 and 13.2).
+//!
+//! A withdrawal is ignored if its target is in another hub's log, or if it comes after a fork.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
-use cresset_protocol::codec;
-use cresset_protocol::ids::{Binding, ConsortiumId, HeaderDigest, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{Binding, HeaderDigest, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
-use cresset_protocol::log::private::WithdrawCode;
-use cresset_protocol::log::slot::{LeafRef, SlotStatement};
+use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::queues::Queue;
-use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
-use super::class::is_stronger_class;
-use super::mass::RecentWithdrawals;
-use super::{Class, WithdrawalCase, Withdrawals, direct, unshared};
+use super::{Class, Withdrawals, direct, unshared};
 use crate::catalog::superseded;
 use crate::counted_lock::CountedLock;
 use crate::log::erasures::FOLLOWED;
-use crate::{review, suppression};
 
 const LEAVES_PER_ROUND: u64 = 8_192;
 
@@ -53,68 +48,110 @@ impl Withdrawals {
     pub(crate) fn follow(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
         let mut more = false;
-        let mut fault = None;
+        let mut last_error = None;
         let snapshot = self.log.membership.snapshot();
+
         // One damaged log must not block withdrawals from the others.
-        let mut note = |round: Result<bool, StoreError>| match round {
+        let mut record_result = |round: Result<bool, StoreError>| match round {
             Ok(has_more) => more |= has_more,
             Err(StoreError::Gap { .. }) => {}
-            Err(error) => fault = Some(error),
+            Err(error) => last_error = Some(error),
         };
-        note(self.learn_direct_views());
+
+        record_result(self.learn_direct_views());
         for log in self.store.logs.logs()? {
             if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
-                note(self.follow_log(origin, &log.id, intake));
+                record_result(self.follow_log(origin, &log.id, intake));
             }
         }
-        fault.map_or(Ok(more), Err)
+
+        match last_error {
+            Some(error) => Err(error),
+            None => Ok(more),
+        }
     }
 
+    /// Applies the withdrawals in the next batch of one log's leaves. Returns whether more leaves remain.
     fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
         let size = self.store.logs.log_size(log)?.0;
-        let followed = followed(&self.store, log)?;
-        if followed >= size {
-            return self.follow_again_from(log, LeafIndex(size)).map(|()| false);
-        }
-        let entries = self.store.logs.entries(log, followed..size.min(followed + LEAVES_PER_ROUND))?;
-        let leaves = (followed..).map(LeafIndex).zip(entries.iter().map(|entry| &entry.leaf));
-        let private =
-            leaves.filter(|(_, leaf)| origin.id == self.log.me && leaf.kind == LeafKind::Private && leaf.flags.urgent);
-        let own_targets = unshared::targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
-
-        let mut found = Vec::new();
-        for (index, entry) in (followed..).map(LeafIndex).zip(&entries) {
-            if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf, &own_targets)?
-                && !self.store.logs.is_behind_fork(log, index)?
-            {
-                found.push(FoundLeaf { index, leaf: &entry.leaf, withdrawal });
-            }
+        let start = followed(&self.store, log)?;
+        if start >= size {
+            // The log may have become shorter, and the position must not stay beyond its end.
+            self.follow_again_from(log, LeafIndex(size))?;
+            return Ok(false);
         }
 
-        if origin.id == self.log.me && !found.is_empty() {
-            let found = {
-                let _intake = intake.lock();
-                self.take_supersessions(origin.id, log, found)?
-            };
-            let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
-            self.follow_own(log, found)?;
-        } else if !found.is_empty() {
-            let _intake = intake.lock();
-            let mut copies = Vec::new();
-            for FoundLeaf { withdrawal, .. } in self.take_supersessions(origin.id, log, found)? {
-                copies.push((withdrawal, self.copy_at(&withdrawal.log, withdrawal.index)?));
-            }
-            self.open_cases_for(origin.id, size, self.with_other_copies(copies)?)?;
-        }
+        let entries = self.store.logs.entries(log, start..size.min(start + LEAVES_PER_ROUND))?;
+        let found = self.find_withdrawals(origin, log, start, &entries)?;
 
         if origin.id != self.log.me {
+            self.apply_received(origin.id, log, size, found, intake)?;
             for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
                 self.stop_fetching(log, &entry.leaf, intake)?;
             }
+        } else if !found.is_empty() {
+            let withdrawals = {
+                let _intake = intake.lock();
+                self.take_supersessions(origin.id, log, found)?
+            };
+
+            // A local withdrawal in progress would look like one that a crash interrupted, so scan again later.
+            let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
+            self.follow_own(log, withdrawals)?;
         }
-        let next = followed + entries.len() as u64;
+
+        let next = start + entries.len() as u64;
         self.set_followed(log, next)?;
         Ok(!entries.is_empty() && next < size)
+    }
+
+    /// The valid withdrawals and supersessions among `entries`, the first of which has the index `start`.
+    fn find_withdrawals<'l>(
+        &self,
+        origin: &HubEntry,
+        log: &LogId,
+        start: u64,
+        entries: &'l [Entry],
+    ) -> Result<Vec<FoundLeaf<'l>>, StoreError> {
+        let leaves = (start..).map(LeafIndex).zip(entries.iter().map(|entry| &entry.leaf));
+
+        // A version that went to nobody is withdrawn by a private leaf, which only its own hub can resolve.
+        let is_own_log = origin.id == self.log.me;
+        let private =
+            leaves.clone().filter(|(_, leaf)| is_own_log && leaf.kind == LeafKind::Private && leaf.flags.urgent);
+        let own_targets = unshared::targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
+
+        let mut found = Vec::new();
+        for (index, leaf) in leaves {
+            // Leaves after a fork are not trusted.
+            if let Some(withdrawal) = self.withdrawal_in(origin, leaf, &own_targets)?
+                && !self.store.logs.is_behind_fork(log, index)?
+            {
+                found.push(FoundLeaf { index, leaf, withdrawal });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Applies the withdrawals and supersessions in another hub's log to the copies here.
+    fn apply_received(
+        &self,
+        origin: HubId,
+        log: &LogId,
+        log_size: u64,
+        found: Vec<FoundLeaf<'_>>,
+        intake: &CountedLock,
+    ) -> Result<(), StoreError> {
+        if found.is_empty() {
+            return Ok(());
+        }
+
+        let _intake = intake.lock();
+        let mut copies = Vec::new();
+        for FoundLeaf { withdrawal, .. } in self.take_supersessions(origin, log, found)? {
+            copies.push((withdrawal, self.copy_at(&withdrawal.log, withdrawal.index)?));
+        }
+        self.open_cases_for(origin, log_size, self.with_other_copies(copies)?)
     }
 
     /// Applies the leaves that only supersede their target, and returns the others.
@@ -181,157 +218,50 @@ impl Withdrawals {
         own_targets: &BTreeMap<Binding, unshared::WithdrawnLeaf>,
     ) -> Result<Option<LoggedWithdrawal>, StoreError> {
         let at = leaf.time.min(self.log.now());
-        match (leaf.kind, leaf.flags.withdraw) {
-            (LeafKind::Withdraw, Some(class)) => {
-                for log in origin.logs.iter().rev().map(|log| log.id) {
-                    match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
-                        // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
-                        Ok(Some(index)) if self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
-                            return Ok(Some(LoggedWithdrawal { log, index, class, at, needs_person: false }));
-                        }
-                        Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
-                        Err(error) => return Err(error),
-                    }
-                }
-                Ok(None)
-            }
-            (LeafKind::Private, _) if leaf.flags.urgent => {
-                let target =
-                    direct::target(&self.store, &leaf.binding)?.map(|(log, index, class)| (log, index, class.0));
-                let target = target.or_else(|| own_targets.get(&leaf.binding).copied());
-                let target = target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log));
-                Ok(target.map(|(log, index, class)| LoggedWithdrawal { log, index, class, at, needs_person: false }))
-            }
-            _ => Ok(None),
-        }
+        let target = match (leaf.kind, leaf.flags.withdraw) {
+            (LeafKind::Withdraw, Some(class)) => self.find_public_target(origin, leaf, class)?,
+            (LeafKind::Private, _) if leaf.flags.urgent => self.find_private_target(origin, leaf, own_targets)?,
+            _ => None,
+        };
+
+        let Some((log, index, class)) = target else { return Ok(None) };
+        Ok(Some(LoggedWithdrawal { log, index, class, at, needs_person: false }))
     }
 
-    /// Stops serving these copies, and records what is still to be done about them.
-    pub(super) fn open_cases_for(
+    /// Looks up the leaf that a WITHDRAW names by its hash, in every generation of the origin's log.
+    fn find_public_target(
         &self,
-        origin: HubId,
-        log_size: u64,
-        withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
-    ) -> Result<(), StoreError> {
-        let _cases = self.cases.lock();
-        let now = self.log.now();
-        let mut update = WithdrawalBatch::default();
-        // Local copies are passed one object at a time. The mass withdrawal limit counts each partner separately from this hub.
-        let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
-        let partner = self.partner_of(origin, first)?;
-        let counted = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
-        let mut recent = RecentWithdrawals::of(&self.store, &counted, now)?;
-        let was_mass = recent.is_mass(log_size);
-        let copies = withdrawn.iter().filter_map(|(found, copy)| Some((copy.as_ref()?, found.class)));
-        update.cursors = suppression::pending_rows(copies);
-        let mut cases: BTreeMap<(LogId, LeafIndex), WithdrawalCase> = BTreeMap::new();
-        for (LoggedWithdrawal { log, index, class, at, needs_person }, copy) in withdrawn {
-            let before = match cases.get(&(log, index)) {
-                Some(case) => Some(case.clone()),
-                None => WithdrawalCase::get(&self.store, &log, index)?,
-            };
-            let case = match before {
-                Some(case) if case.destroyed.is_some() || !is_stronger_class(class, case.class.0) => continue,
-                // A deadline that is running is not extended.
-                Some(case) if case.class.0 == Class::SourceProtection => {
-                    WithdrawalCase { class: WithdrawCode(class), ..case }
+        origin: &HubEntry,
+        leaf: &Leaf,
+        class: Class,
+    ) -> Result<Option<unshared::WithdrawnLeaf>, StoreError> {
+        for log in origin.logs.iter().rev().map(|log| log.id) {
+            match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
+                // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
+                Ok(Some(index)) if self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
+                    return Ok(Some((log, index, class)));
                 }
-                Some(case) => WithdrawalCase { class: WithdrawCode(class), since: at, ..case },
-                None => {
-                    copy.iter().try_for_each(|record| self.stop_serving(record, &mut update))?;
-                    self.store.queues.remove_inbox(&log, index)?;
-                    WithdrawalCase {
-                        origin,
-                        log,
-                        index,
-                        object: copy.as_ref().map(|record| record.object),
-                        class: WithdrawCode(class),
-                        since: at,
-                        is_mass: needs_person,
-                        is_confirmed: false,
-                        destroyed: copy.filter(|record| record.data_key.is_none()).map(|_| now),
-                    }
-                }
-            };
-            recent.count(&case, now);
-            cases.insert((log, index), case);
-        }
-        if cases.is_empty() {
-            return Ok(());
-        }
-        if !was_mass && recent.is_mass(log_size) {
-            tracing::warn!(hub = %origin, "a mass withdrawal: nothing more is destroyed until a person confirms it");
-            for case in self.open_cases()?.into_iter().filter(|case| case.origin == origin) {
-                if self.partner_of(origin, case.object)? == partner {
-                    cases.entry((case.log, case.index)).or_insert(case);
-                }
+                Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
+                Err(error) => return Err(error),
             }
         }
-        for case in cases.values_mut() {
-            case.is_mass |= recent.stops(case, log_size);
-            case.save(true, &mut update);
-            self.queue_case(case, &mut update);
-        }
-        recent.save(&counted, &mut update);
-        self.store.update(update)?;
-        self.publisher.suppressions.notice_pending();
-        self.due.notify_one();
-        self.cascading.notify_one();
-        self.revision.fetch_add(1, Ordering::SeqCst);
-        tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
-        Ok(())
+        Ok(None)
     }
 
-    /// The partner that a copy came from, if this hub imported it.
-    pub(super) fn partner_of(
+    /// Looks up the direct view, or the own unshared version, that a PRIVATE leaf withdraws.
+    fn find_private_target(
         &self,
-        origin: HubId,
-        copy: Option<ObjectRef>,
-    ) -> Result<Option<ConsortiumId>, StoreError> {
-        let Some(copy) = copy.filter(|_| origin == self.log.me) else { return Ok(None) };
-        Ok(self.publisher.catalog.import(&copy.uuid)?.map(|import| import.partner))
-    }
+        origin: &HubEntry,
+        leaf: &Leaf,
+        own_targets: &BTreeMap<Binding, unshared::WithdrawnLeaf>,
+    ) -> Result<Option<unshared::WithdrawnLeaf>, StoreError> {
+        let target = match direct::target(&self.store, &leaf.binding)? {
+            Some((log, index, class)) => Some((log, index, class.0)),
+            None => own_targets.get(&leaf.binding).copied(),
+        };
 
-    fn stop_serving(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
-        self.hide_in(record, update)?;
-        if record.origin != self.log.me {
-            let statement = SlotStatement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
-            update.statements.push(codec::encode(&statement));
-        }
-        Ok(())
-    }
-
-    /// Stops serving one stored version, and keeps it.
-    pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        let mut update = WithdrawalBatch::default();
-        self.hide_in(record, &mut update)?;
-        if update.standings.is_empty() && update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
-    }
-
-    pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
-        match record.standing {
-            ObjectStatus::Own | ObjectStatus::Admitted => {
-                update.standings.push((record.object, ObjectStatus::Withdrawn));
-            }
-            // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
-            ObjectStatus::Held => {
-                let is_its = |case: &review::ReviewQueueCase| matches!(case, review::ReviewQueueCase::Received(held) if held.object == record.object);
-                let cases = review::cases(&self.review)?.into_iter().filter(|(_, case)| is_its(case));
-                self.store.queues.remove(Queue::Review, &cases.map(|(number, _)| number).collect::<Vec<_>>())?;
-                update.standings.push((record.object, ObjectStatus::Dropped));
-            }
-            // From now on it is more than superseded.
-            ObjectStatus::Withdrawn if superseded::is_hidden(&self.store, record)? => {
-                update.cursors.push((superseded::hidden_key(&record.object), None));
-            }
-            ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
-        }
-        Ok(())
-    }
-
-    pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
-        let ObjectRef { log, index, .. } = record.object;
-        Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
+        // Every recipient can compute the binding, but only the owner may withdraw.
+        Ok(target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log)))
     }
 
     pub(super) fn follow_again_from(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {

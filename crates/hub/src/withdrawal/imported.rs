@@ -11,6 +11,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
 use super::follow::followed;
+use super::order::Reimport;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
 use crate::catalog::ownership::{accepted_versions, own_versions};
 use crate::error::ServiceError;
@@ -37,8 +38,9 @@ impl Withdrawals {
         class: Class,
         reason: &str,
     ) -> Result<bool, ServiceError> {
-        let order = LocalWithdrawalRequest::new(*uuid, class, reason, BY_TRANSFER);
-        Ok(!self.withdraw_copies(&order, last, allows_reimport(class))?.is_repeated)
+        let request = LocalWithdrawalRequest::new(*uuid, class, reason, BY_TRANSFER);
+        let reimport = if allows_reimport(class) { Reimport::Allowed } else { Reimport::Forbidden };
+        Ok(!self.withdraw_versions(&request, last, reimport)?.is_repeated)
     }
 
     /// Withdraws earlier versions from the hubs that miss the new one, since an importer cannot create a supersession notice.
@@ -55,34 +57,42 @@ impl Withdrawals {
         if views.is_empty() {
             return Ok(());
         }
+
         let reason = "some recipients of this version may not receive the newer one";
-        let order = LocalWithdrawalRequest::new(*uuid, Class::Error, reason, BY_TRANSFER);
-        self.withdraw_views(&order, &views, &[]).map(drop)
+        let request = LocalWithdrawalRequest::new(*uuid, Class::Error, reason, BY_TRANSFER);
+        self.withdraw_views(&request, &views, &[]).map(drop)
     }
 }
 
 /// Drops the withdrawn copies that another hub's re-imported view replaces. Returns `false` without changes if an earlier
 /// withdrawal in the log may still be unapplied. The caller must hold the ingest lock.
-pub(crate) fn drop_reimported_copies(store: &Store, new: &ObjectRecord) -> Result<bool, StoreError> {
-    let origin = new.origin;
-    let new = new.object;
+pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> Result<bool, StoreError> {
+    let origin = arrival.origin;
+    let new = arrival.object;
     let mut others = accepted_versions(store, &new.uuid)?;
     others.retain(|record| record.origin == origin && record.object.version == new.version && record.object != new);
     if others.is_empty() {
         return Ok(true);
     }
+
+    // The scan for withdrawals must have reached the last copy of this version.
     let in_log = others.iter().filter(|record| record.object.log == new.log).map(|record| record.object.index);
-    if followed(store, &new.log)? < in_log.fold(new.index, Ord::max).0 {
+    let last_index = in_log.fold(new.index, Ord::max);
+    if followed(store, &new.log)? < last_index.0 {
         return Ok(false);
     }
+
     let mut update = WithdrawalBatch::default();
     for old in others.iter().filter(|record| record.standing == ObjectStatus::Withdrawn).map(|record| record.object) {
         // No withdrawal record means that this hub destroyed the copy on its own initiative, not at the owner's request.
-        let case = WithdrawalCase::get(store, &old.log, old.index)?;
-        if case.is_some_and(|case| allows_reimport(case.class.0)) && (old.log != new.log || old.index < new.index) {
+        let Some(case) = WithdrawalCase::get(store, &old.log, old.index)? else { continue };
+
+        let is_earlier = old.log != new.log || old.index < new.index;
+        if is_earlier && allows_reimport(case.class.0) {
             update.standings.push((old, ObjectStatus::Dropped));
         }
     }
+
     if !update.standings.is_empty() {
         store.update(update)?;
     }

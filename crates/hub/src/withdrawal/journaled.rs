@@ -15,6 +15,7 @@ use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
 
 use super::follow::followed;
+use super::order::DestructionRule;
 use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn, rows};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
@@ -68,13 +69,14 @@ impl Withdrawals {
     /// Stores a request whose leaves are durable, and returns its row name.
     pub(super) fn store_order(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
         own: &[ObjectRecord],
     ) -> Result<String, StoreError> {
-        let LocalWithdrawalRequest { uuid, class, reason, by } = order.clone();
+        let LocalWithdrawalRequest { uuid, class, reason, by } = request.clone();
         let class = WithdrawCode(class);
         let name = HEXLOWER.encode(&domain::WITHDRAW.digest(&[b"order", &codec::encode(&(class, views))]));
+
         let copies = own.iter().map(|record| record.object).collect();
         let stored = JournaledWithdrawal { uuid, class, reason, by, at: self.log.now(), views: views.to_vec(), copies };
         self.store.cursors.set_cursor(&format!("{ORDER}{name}"), &codec::encode(&stored))?;
@@ -122,12 +124,13 @@ impl Withdrawals {
         let Some(stored) = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))? else {
             return Ok(None);
         };
+
         if stored.copies.is_empty() {
             self.hide_covered(&stored.order(), &stored.views, stored.at)?;
         } else {
             let mut records = self.store.catalog.object_records(&stored.uuid)?;
             records.retain(|record| stored.copies.contains(&record.object));
-            self.hide_own(&records, stored.class.0, stored.at, false)?;
+            self.hide_own(&records, stored.class.0, stored.at, DestructionRule::ByClass)?;
         }
         Ok(Some(stored))
     }
@@ -140,9 +143,10 @@ impl Withdrawals {
     /// Appends any of a request's leaves that are missing from the recovered log, and adds it to the withdrawal register.
     fn finish(&self, name: &str) -> Result<(), ServiceError> {
         let _ordering = self.ordering.read();
-        let Some(stored) = self.hide_copies(name)? else { return Ok(()) };
-        let order = stored.order();
-        let mut views = self.not_yet_withdrawn(&order, stored.views)?;
+        let Some(journaled) = self.hide_copies(name)? else { return Ok(()) };
+        let request = journaled.order();
+
+        let mut views = self.not_yet_withdrawn(&request, journaled.views)?;
         // Skip views whose log entries were lost unsigned in the restore; other entries may now have their indexes.
         views.retain(|ReleasedView { leaf, .. }| {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
@@ -164,8 +168,10 @@ impl Withdrawals {
             withdrawn.push(view.clone());
         }
 
-        self.log_withdrawal(&order, &unlogged)?;
-        self.register_withdrawal(&order, &withdrawn, stored.at)?;
+        self.log_withdrawal(&request, &unlogged)?;
+        self.register_withdrawal(&request, &withdrawn, journaled.at)?;
+
+        // A request with skipped views stays unapplied, so that it is tried again.
         if withdrawn.len() < views.len() {
             tracing::warn!("a withdrawal from the journal needs a private opening that is lost; run `cresset recover`");
             return Ok(());

@@ -43,11 +43,13 @@ impl Withdrawals {
         if ground.is_empty() || ground.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("a legal hold needs a ground of 1 to {REASON_BYTES_MAX} bytes")));
         }
+
         let _destroying = self.destroying.lock();
         if self.store.catalog.object_records(&uuid)?.iter().all(|record| record.data_key.is_none()) {
             let message = format!("this hub has no copy of object {}; it may have been destroyed", uuid.hyphenated());
             return Err(ServiceError::not_found_text(message));
         }
+
         let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
         let cursors = vec![rows::put(format!("{HOLD}{uuid}"), &hold)];
         self.store.update(WithdrawalBatch { cursors, ..WithdrawalBatch::default() })?;
@@ -61,6 +63,7 @@ impl Withdrawals {
             ServiceError::not_found_text(format!("object {} has no legal hold", uuid.hyphenated()))
                 .hint("`cresset legal-hold list` shows the holds")
         })?;
+
         self.store
             .update(WithdrawalBatch { cursors: vec![(format!("{HOLD}{uuid}"), None)], ..WithdrawalBatch::default() })?;
         self.due.notify_one();

@@ -2,7 +2,10 @@
 //!
 //! The logs are the source of truth: a hub that was offline or restored from a backup rebuilds this state from them. Local
 //! withdrawals are also in the journal, which works without a peer.
+//!
+//! Start reading at `order.rs` for the owner's side, and at `follow.rs` for that of the hubs that hold a copy.
 
+mod apply;
 mod blind;
 mod cascade;
 mod case;

@@ -1,9 +1,35 @@
-//! Withdraws a local object.
+//! The withdrawal path: this hub takes back an object that it published (`protocol-spec/13-withdrawal.md`, 13.1).
+//!
+//! The entry function is [`Withdrawals::withdraw_versions`]. A *view* is the part of a version that one set of hubs was
+//! given. Those hubs find the withdrawal in this hub's log, and stop serving their copies (`follow.rs`). The request's
+//! *class*, such as error or personal data, decides whether and when copies are destroyed (`destruction.rs`).
+//!
+//! # Steps
+//! 1. Check the reason, and that this hub has published one of the versions.
+//! 2. Cancel the publishes of these versions that are still on hold.
+//! 3. Lock the object and read its copies. For an imported object, record whether its sender may send it again.
+//! 4. Append an urgent leaf to the log for each view that is not withdrawn yet, and write the request to the journal.
+//! 5. Stop serving the local copies, and queue their destruction and the withdrawal of objects derived from them.
+//! 6. Delete the views' envelopes, and enter the withdrawal in the register, which collects the other hubs' receipts.
+//!
+//! Steps 4 to 6 are [`Withdrawals::withdraw_views`].
+//!
+//! # Invariants
+//! - The leaves are durable before a copy is hidden, so a crash or a restore is repaired from the log or the journal.
+//! - Repeating a withdrawal logs nothing, unless its class is stronger.
+//! - Only this hub and its auditor can read the reason. A directly delivered (TLP:RED) view is withdrawn by a private leaf,
+//!   which only its recipients recognise.
+//!
+//! # What is refused
+//! - A reason that is blank or too long.
+//! - An object of another hub, one that is only on hold, and one that was never published here.
+//! - A direct view whose private record (its opening) is lost.
+//! - Any withdrawal while the log cannot store leaves. A log that merely cannot sign accepts it, and signs later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::private::{WithdrawCode, WithdrawShare, withdrawal_binding};
@@ -63,6 +89,53 @@ pub struct LocalWithdrawalOutcome {
     pub is_signed: bool,
 }
 
+impl LocalWithdrawalOutcome {
+    /// Summarises what a withdrawal covers, before anything is logged.
+    fn from_scope(copies: &[ObjectRecord], views: Vec<ReleasedView>) -> Self {
+        Self {
+            versions: BTreeSet::from_iter(copies.iter().map(|copy| copy.object.version)).len(),
+            may_lack_hubs: views.iter().any(|view| view.is_release_lost),
+            hubs: views.into_iter().flat_map(|view| view.hubs).collect(),
+            is_repeated: false,
+            is_signed: false,
+        }
+    }
+}
+
+/// Whether a partner may send the withdrawn versions of an imported object again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reimport {
+    Allowed,
+    Forbidden,
+}
+
+/// What became of the leaves that were to be appended to the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LogOutcome {
+    /// There were none, because every view had been withdrawn before.
+    NothingNew,
+    /// They are durable, and are signed as soon as possible.
+    Stored,
+    /// They are signed, so other hubs learn of them.
+    Signed,
+}
+
+/// When a hidden local copy is destroyed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DestructionRule {
+    /// As the class of the withdrawal says.
+    ByClass,
+    /// Only once a person confirms it.
+    AfterConfirmation,
+}
+
+/// A request, as far as it can be reconstructed from the local log.
+struct ReplayedRequest {
+    request: LocalWithdrawalRequest,
+    at: UnixSeconds,
+    withdrawn_leaves: BTreeSet<(LogId, LeafIndex)>,
+}
+
 impl Withdrawals {
     /// Runs `work` with withdrawals locked out, so that its log entries about a live object precede any withdrawal of that object.
     pub fn with_withdrawals_paused<T>(&self, work: impl FnOnce() -> T) -> T {
@@ -84,61 +157,67 @@ impl Withdrawals {
         }
 
         let views = self.publisher.catalog.views_of_all(&records)?;
-        Ok(LocalWithdrawalOutcome {
-            versions: BTreeSet::from_iter(records.iter().map(|record| record.object.version)).len(),
-            may_lack_hubs: views.iter().any(|view| view.is_release_lost),
-            hubs: views.into_iter().flat_map(|view| view.hubs).collect(),
-            is_repeated: false,
-            is_signed: false,
-        })
+        Ok(LocalWithdrawalOutcome::from_scope(&records, views))
     }
 
     /// Withdraws all versions of a local object and cancels its held publishes. Only a newer version can be published afterwards.
-    pub fn withdraw(&self, order: &LocalWithdrawalRequest) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        self.withdraw_up_to(order, ObjectVersion(u64::MAX))
+    pub fn withdraw(&self, request: &LocalWithdrawalRequest) -> Result<LocalWithdrawalOutcome, ServiceError> {
+        self.withdraw_up_to(request, ObjectVersion(u64::MAX))
     }
 
     /// [`Self::withdraw`] for the versions up to and including `last`.
     pub fn withdraw_up_to(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         last: ObjectVersion,
     ) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        self.withdraw_copies(order, last, false)
+        self.withdraw_versions(request, last, Reimport::Forbidden)
     }
 
-    /// Withdraws the versions up to `last`. With `may_return`, a partner may send these versions of an imported object again.
-    pub(super) fn withdraw_copies(
+    /// Withdraws the versions up to `last` of an object that this hub published, from every hub that was given one.
+    pub(super) fn withdraw_versions(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         last: ObjectVersion,
-        may_return: bool,
+        reimport: Reimport,
     ) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        if order.reason.trim().is_empty() || order.reason.len() > REASON_BYTES_MAX {
-            return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
+        check_reason(&request.reason)?;
+
+        // Only the owner can withdraw, and only what it has published.
+        if self.own_copies_up_to(&request.uuid, last)?.is_empty() {
+            return Err(self.not_withdrawable(&request.uuid)?);
         }
-        let covered = || {
-            let records = self.publisher.catalog.own_copies(&order.uuid)?;
-            Ok::<Vec<_>, StoreError>(records.into_iter().filter(|record| record.object.version <= last).collect())
+
+        // A publish that is still on hold would otherwise go out after the withdrawal.
+        hold::withhold(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
+
+        // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
+        // withdrawn. The copies are read again, because a held publish may just have been released.
+        let _object_lock = self.publisher.under_way.enter([request.uuid].into());
+        let copies = self.own_copies_up_to(&request.uuid, last)?;
+        if self.publisher.catalog.is_imported(&request.uuid)? {
+            self.record_reimport_rule(&copies, reimport)?;
+        }
+
+        // Log the withdrawal of every view, hide the local copies, and start to collect receipts.
+        let views = self.publisher.catalog.views_of_all(&copies)?;
+        let logged = self.withdraw_views(request, &views, &copies)?;
+
+        let mut outcome = LocalWithdrawalOutcome::from_scope(&copies, views);
+        outcome.is_repeated = logged == LogOutcome::NothingNew;
+        outcome.is_signed = match logged {
+            LogOutcome::Signed => true,
+            LogOutcome::Stored => false,
+            // The earlier leaves count as signed if the log may sign.
+            LogOutcome::NothingNew => self.log.writer.status().gate_open,
         };
-        if covered()?.is_empty() {
-            return Err(self.not_withdrawable(&order.uuid)?);
-        }
-        hold::withhold(&self.publisher, |(uuid, version)| *uuid == order.uuid && *version <= last)?;
-        // A history release of the object either ends before its views are read, or finds it withdrawn.
-        let _object = self.publisher.under_way.enter([order.uuid].into());
-        // Reload, because a held publish may just have been released.
-        let records = covered()?;
-        if self.publisher.catalog.is_imported(&order.uuid)? {
-            self.note_returnable(&records, may_return)?;
-        }
-        let views = self.publisher.catalog.views_of_all(&records)?;
-        let signed = self.withdraw_views(order, &views, &records)?;
-        let versions = records.iter().map(|record| record.object.version).collect::<BTreeSet<_>>().len();
-        let may_lack_hubs = views.iter().any(|view| view.is_release_lost);
-        let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
-        let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
-        Ok(LocalWithdrawalOutcome { versions, hubs, may_lack_hubs, is_repeated: signed.is_none(), is_signed })
+        Ok(outcome)
+    }
+
+    fn own_copies_up_to(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<Vec<ObjectRecord>, StoreError> {
+        let mut copies = self.publisher.catalog.own_copies(uuid)?;
+        copies.retain(|copy| copy.object.version <= last);
+        Ok(copies)
     }
 
     /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
@@ -147,14 +226,15 @@ impl Withdrawals {
         let mut views = self.publisher.catalog.history_views(copy)?;
         views.retain(|view| !recall.lists(&view.leaf));
         if !views.is_empty() {
-            let order = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
-            self.withdraw_views(&order, &views, &[])?;
+            let request = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
+            self.withdraw_views(&request, &views, &[])?;
         }
         Ok(())
     }
 
     /// Records whether these imported copies may be imported again after the withdrawal. A permanent withdrawal stays permanent.
-    fn note_returnable(&self, copies: &[ObjectRecord], may_return: bool) -> Result<(), StoreError> {
+    fn record_reimport_rule(&self, copies: &[ObjectRecord], reimport: Reimport) -> Result<(), StoreError> {
+        let may_return = reimport == Reimport::Allowed;
         let mut rows = Vec::new();
         for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
             if self.publisher.catalog.is_returnable(&copy.object)? != may_return {
@@ -164,49 +244,60 @@ impl Withdrawals {
         if rows.is_empty() { Ok(()) } else { self.store.cursors.change_cursors(rows) }
     }
 
-    /// Logs the withdrawal of any remaining views, and stops serving `own`. Returns whether it is signed; `None` if none remained.
+    /// Logs the withdrawal of those `views` that are not withdrawn yet, and stops serving the local copies `own`.
     pub(super) fn withdraw_views(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
         own: &[ObjectRecord],
-    ) -> Result<Option<bool>, ServiceError> {
+    ) -> Result<LogOutcome, ServiceError> {
+        // Keeps the scan of the local log from taking this withdrawal for one that a crash interrupted.
         let _ordering = self.ordering.read();
-        let views = self.not_yet_withdrawn(order, views.to_vec())?;
-        let is_signed = self.log_withdrawal(order, &views)?;
-        let stored = is_signed.map(|_| self.store_order(order, &views, own)).transpose()?;
+        let remaining = self.not_yet_withdrawn(request, views.to_vec())?;
+        let logged = self.log_withdrawal(request, &remaining)?;
+
+        // With the journal, a restored hub can repeat the withdrawal without any peer.
+        let journal_entry = match logged {
+            LogOutcome::NothingNew => None,
+            LogOutcome::Stored | LogOutcome::Signed => Some(self.store_order(request, &remaining, own)?),
+        };
+
         // Update the register last, because a replay of the log skips withdrawals that are already in it.
-        self.hide_own(own, order.class, self.log.now(), false)?;
-        self.register_withdrawal(order, &views, self.log.now())?;
-        stored.map_or(Ok(()), |name| self.mark_applied(&name))?;
-        Ok(is_signed)
+        self.hide_own(own, request.class, self.log.now(), DestructionRule::ByClass)?;
+        self.register_withdrawal(request, &remaining, self.log.now())?;
+
+        if let Some(name) = journal_entry {
+            self.mark_applied(&name)?;
+        }
+        Ok(logged)
     }
 
-    /// Appends a leaf for each per-recipient view. Returns whether they are signed; `None` without views.
+    /// Appends a withdrawal leaf for each per-recipient view.
     pub(super) fn log_withdrawal(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
-    ) -> Result<Option<bool>, ServiceError> {
-        let mut is_signed = None;
-        for views in views.chunks(LEAVES_PER_APPEND) {
-            is_signed = Some(self.append(|| views.iter().map(|view| self.withdraw_leaf(order, view)).collect())?);
+    ) -> Result<LogOutcome, ServiceError> {
+        let mut outcome = LogOutcome::NothingNew;
+        for batch in views.chunks(LEAVES_PER_APPEND) {
+            outcome = self.append(|| batch.iter().map(|view| self.withdraw_leaf(request, view)).collect())?;
         }
-        Ok(is_signed)
+        Ok(outcome)
     }
 
     pub(super) fn not_yet_withdrawn(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         mut views: Vec<ReleasedView>,
     ) -> Result<Vec<ReleasedView>, StoreError> {
-        if let Some(recall) = self.recall(&order.uuid)? {
-            views.retain(|view| !recall.covers(&view.leaf, order.class));
+        if let Some(recall) = self.recall(&request.uuid)? {
+            views.retain(|view| !recall.covers(&view.leaf, request.class));
         }
         Ok(views)
     }
 
-    fn withdraw_leaf(&self, order: &LocalWithdrawalRequest, view: &ReleasedView) -> Result<NewLeaf, ServiceError> {
+    /// Builds the leaf that withdraws one view. The reason goes into its audit part, which other hubs never get.
+    fn withdraw_leaf(&self, request: &LocalWithdrawalRequest, view: &ReleasedView) -> Result<NewLeaf, ServiceError> {
         let target = view.leaf;
         let share = WithdrawShare {
             kind: KindTag,
@@ -214,94 +305,120 @@ impl Withdrawals {
             target: target.index,
             target_leaf: target.leaf,
             target_log: (target.log != self.log.id).then_some(target.log),
-            reason: WithdrawCode(order.class),
+            reason: WithdrawCode(request.class),
         };
-        let record = record(share.to_bytes(), order.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
+        let record = record(share.to_bytes(), request.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
+
+        // A public leaf would reveal a direct delivery. Only its recipients can compute the private binding.
         let leaf = if view.is_direct {
             let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(no_record)?;
-            self.log.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
+            self.log.maker(true).private(record, withdrawal_binding(&opening.r, request.class))
         } else {
-            self.log.maker(true).withdraw(record, target.leaf, order.class)
+            self.log.maker(true).withdraw(record, target.leaf, request.class)
         };
-        let key = withdrawal_key(&target.leaf, order.class);
+
+        let key = withdrawal_key(&target.leaf, request.class);
         Ok(NewLeaf { publish_key: Some(key), ..leaf })
     }
 
-    /// Makes leaves durable, and returns whether they are signed.
-    pub(super) fn append(&self, leaves: impl Fn() -> Result<Vec<NewLeaf>, ServiceError>) -> Result<bool, ServiceError> {
+    /// Makes leaves durable in the log's urgent lane, and retries while the writer is busy.
+    pub(super) fn append(
+        &self,
+        build_leaves: impl Fn() -> Result<Vec<NewLeaf>, ServiceError>,
+    ) -> Result<LogOutcome, ServiceError> {
         for _ in 0..TRIES_WHILE_BUSY {
-            match self.log.writer.append_and_wait(leaves()?, Lane::Urgent) {
-                AppendResponse::Signed { .. } | AppendResponse::Repeated { first: Some(_) } => return Ok(true),
-                answer if is_kept(&answer) => return Ok(false),
+            match self.log.writer.append_and_wait(build_leaves()?, Lane::Urgent) {
+                AppendResponse::Signed { .. } | AppendResponse::Repeated { first: Some(_) } => {
+                    return Ok(LogOutcome::Signed);
+                }
+                response if is_kept(&response) => return Ok(LogOutcome::Stored),
                 AppendResponse::Busy => std::thread::sleep(BUSY_PAUSE),
                 AppendResponse::Refused(error) => return Err((&*error).into()),
                 _ => break,
             }
         }
+
         Err(ServiceError::not_yet("the log does not accept entries at the moment")
             .hint("`cresset status` says why; then repeat the command"))
     }
 
     /// Applies withdrawals found in the local log, with their reasons. This has an effect only after a crash or restore.
     pub(super) fn apply_own(&self, found: Vec<(LoggedWithdrawal, String)>) -> Result<(), StoreError> {
-        let mut orders = BTreeMap::new();
+        // The log has a leaf for each view, so group them into one request for each object and class.
+        let mut requests = BTreeMap::new();
         let mut unknown = Vec::new();
-        for (found, reason) in found {
-            let Some((uuid, _)) = version_at(&self.store, &found.log, found.index)? else {
+        for (withdrawal, reason) in found {
+            let LoggedWithdrawal { log, index, class, at, .. } = withdrawal;
+            let Some((uuid, _)) = version_at(&self.store, &log, index)? else {
                 // The envelope may still come back from a hub that has not heard of the withdrawal.
-                unknown.push((found, None));
+                unknown.push((withdrawal, None));
                 continue;
             };
-            let order = LocalWithdrawalRequest { uuid, class: found.class, reason, by: String::new() };
-            let (.., leaves) =
-                orders.entry((uuid, found.class as u8)).or_insert_with(|| (order, found.at, BTreeSet::new()));
-            leaves.insert((found.log, found.index));
+
+            let replayed = requests.entry((uuid, class as u8)).or_insert_with(|| ReplayedRequest {
+                request: LocalWithdrawalRequest { uuid, class, reason, by: String::new() },
+                at,
+                withdrawn_leaves: BTreeSet::new(),
+            });
+            replayed.withdrawn_leaves.insert((log, index));
         }
-        for (order, at, leaves) in orders.into_values() {
-            let records = own_versions(&self.publisher.catalog, &order.uuid)?;
+
+        for ReplayedRequest { request, at, withdrawn_leaves } in requests.into_values() {
+            let records = own_versions(&self.publisher.catalog, &request.uuid)?;
             let mut views = self.publisher.catalog.views_of_all(&records)?;
-            views.retain(|view| leaves.contains(&(view.leaf.log, view.leaf.index)));
-            let views = self.not_yet_withdrawn(&order, views)?;
-            self.hide_covered(&order, &views, at)?;
-            self.register_withdrawal(&order, &views, at)?;
+            views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
+
+            let remaining = self.not_yet_withdrawn(&request, views)?;
+            self.hide_covered(&request, &remaining, at)?;
+            self.register_withdrawal(&request, &remaining, at)?;
         }
+
         self.open_cases_for(self.log.me, 0, unknown)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.
     pub(super) fn hide_covered(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
-        let records = own_versions(&self.publisher.catalog, &order.uuid)?;
+        let records = own_versions(&self.publisher.catalog, &request.uuid)?;
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
+
+        if request.class != Class::SourceProtection {
+            return self.hide_own(&covered, request.class, at, DestructionRule::ByClass);
+        }
+
         // Publishing a stricter version also uses this class, but keeps the local copies. The log does not distinguish the two.
-        let is_doubtful = order.class == Class::SourceProtection;
-        if !is_doubtful || later.iter().all(|record| record.standing != ObjectStatus::Own) {
-            self.hide_own(&covered, order.class, at, is_doubtful)?;
+        if later.iter().all(|record| record.standing != ObjectStatus::Own) {
+            self.hide_own(&covered, request.class, at, DestructionRule::AfterConfirmation)?;
         }
         Ok(())
     }
 
+    /// Stops serving copies of this hub's objects, and opens their withdrawal cases.
     pub(super) fn hide_own(
         &self,
         records: &[ObjectRecord],
         class: Class,
         at: UnixSeconds,
-        needs_person: bool,
+        rule: DestructionRule,
     ) -> Result<(), StoreError> {
-        let withdrawn = |record: &ObjectRecord| {
-            let found =
+        let log_size = self.store.logs.log_size(&self.log.id)?.0;
+        let needs_person = rule == DestructionRule::AfterConfirmation;
+
+        let mut withdrawn = Vec::new();
+        for record in records {
+            let withdrawal =
                 LoggedWithdrawal { log: record.object.log, index: record.object.index, class, at, needs_person };
-            (found, Some(record.clone()))
-        };
-        let size = self.store.logs.log_size(&self.log.id)?.0;
-        self.open_cases_for(self.log.me, size, records.iter().map(withdrawn).collect())
+            withdrawn.push((withdrawal, Some(record.clone())));
+        }
+        self.open_cases_for(self.log.me, log_size, withdrawn)
     }
 
+    /// Explains why this hub has nothing to withdraw: the object is another hub's, still on hold, or unknown.
     fn not_withdrawable(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
         if let Some(record) = accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
@@ -310,6 +427,7 @@ impl Withdrawals {
                 format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());
             return Ok(ServiceError::usage(message).hint("ask that hub; `cresset contacts` shows whom to call"));
         }
+
         let holds = hold::list(&self.publisher)?;
         Ok(match holds.iter().find(|(_, held)| held.objects.iter().any(|(held, _)| held == uuid)) {
             Some((number, _)) => ServiceError::usage(format!("object {id} is on hold and has not been sent"))
@@ -318,4 +436,11 @@ impl Withdrawals {
                 .hint("`cresset list --from self` shows its objects; a publish that is still queued appears once it is logged"),
         })
     }
+}
+
+fn check_reason(reason: &str) -> Result<(), ServiceError> {
+    if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
+        return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
+    }
+    Ok(())
 }

@@ -62,42 +62,46 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Queues what was derived from an object whose next version was not admitted. If the log says that this version restricts
-    /// something and it cannot be compared, that may be any part.
+    /// Queues a check or the withdrawal of the objects derived from `uuid`, if its next version is not served here.
     ///
-    /// `logged` is the newest version that `update` records as superseded by a leaf.
+    /// `superseded_up_to` is the newest version that `update` records as superseded by a leaf.
     pub(super) fn restrict_derived(
         &self,
         origin: HubId,
         uuid: &ObjectUuid,
-        logged: Option<ObjectVersion>,
+        superseded_up_to: Option<ObjectVersion>,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
         let versions = self.publisher.catalog.versions(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor = UnservedSuccessor::of(&self.store, &newest.object)?;
+
         // The next version of a blocked origin waits unopened.
         let is_cut_off = origin != self.log.me && !self.log.membership.snapshot().may_receive(&origin);
         if successor.is_none() && !is_cut_off {
             return Ok(());
         }
 
+        // The owner logs a version as superseded if the next one restricts something.
         let has_ended = match self.leaf_of(newest) {
             Ok(view) => superseded::has_ended(&self.store, &view.leaf)?,
             // A direct delivery can arrive before its leaf is mirrored.
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => false,
             Err(error) => return Err(error),
         };
-        let is_restricted = has_ended || logged >= Some(newest.object.version);
+        let is_restricted = has_ended || superseded_up_to >= Some(newest.object.version);
 
         let copies = self.store.catalog.object_records(uuid)?;
         let mut readable = copies.iter().filter(|copy| copy.origin == origin && copy.data_key.is_some());
-        let is_stored = successor.is_some_and(|next| readable.any(|copy| copy.object.version == next.version));
-        if !is_restricted || (is_stored && !is_cut_off) {
+        let is_successor_stored =
+            successor.is_some_and(|next| readable.any(|copy| copy.object.version == next.version));
+        let can_compare = is_successor_stored && !is_cut_off;
+        if !is_restricted || can_compare {
             cascade::queue_examination(uuid, update);
             return Ok(());
         }
 
+        // Without a comparison, any part may be the restricted one. This class hides, and destroys nothing.
         for source in versions.iter().map(LineageSource::of) {
             if lineage::withdrawal_of(&self.store, &source)?.is_none() {
                 cascade::queue(&source, Class::Error, update);
@@ -121,6 +125,7 @@ impl Withdrawals {
             if record.origin != origin || record.object.version > last {
                 continue;
             }
+
             match record.standing {
                 ObjectStatus::Held => self.hide_in(&record, update)?,
                 ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
@@ -151,11 +156,13 @@ impl Withdrawals {
             return Ok(false);
         }
 
+        // A reviewer must not be able to accept an outdated version.
         if arrival.standing == ObjectStatus::Held {
             arrival.standing = ObjectStatus::Dropped;
             return Ok(true);
         }
 
+        // Readers get only the current version, so an older one needs no hiding.
         let current = self.store.catalog.current(&copy.uuid)?.live();
         if current.is_some_and(|current| current.object.version > copy.version) {
             return Ok(false);

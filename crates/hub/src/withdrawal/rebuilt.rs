@@ -16,16 +16,20 @@ use crate::publish::rebuild::pending::COPIES;
 const REASON: &str = "the object was withdrawn before this version was recovered";
 
 impl Withdrawals {
-    /// Brings all rebuilt copies up to date. Returns `false` if that has to wait for the log.
+    /// Applies to the copies that were rebuilt after a restore the withdrawals that they missed. Returns `false` if
+    /// that has to wait for the log.
     pub(crate) fn restrict_rebuilt(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
         // Rebuilding may have found inputs, too.
         self.cascading.notify_one();
+
         if !self.log.writer.status().gate_open {
             return Ok(self.store.cursors.cursors_from(COPIES, "", 1)?.is_empty());
         }
 
         let names = self.store.cursors.cursor_names(COPIES)?;
         let copies = BTreeSet::from_iter(rows::all::<ObjectRef>(&self.store, COPIES)?);
+
+        // The scan restarts at the earliest copy, or at the beginning for one from an earlier log generation.
         let position = |copy: &ObjectRef| if copy.log == self.log.id { copy.index } else { LeafIndex(0) };
         let Some(first) = copies.iter().map(position).min() else { return Ok(true) };
 
@@ -52,14 +56,16 @@ impl Withdrawals {
         Ok(true)
     }
 
-    /// A withdrawal is meant for every view up to its version, including those that were unknown when it was logged.
+    /// Repeats the withdrawals of an own object, so that they also cover the views that were unknown when they were
+    /// logged.
     fn complete_withdrawals(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
         // An imported version may have returned after its withdrawal.
         if self.publisher.catalog.is_imported(uuid)? {
             return Ok(());
         }
 
-        let mut newest = BTreeMap::new();
+        // Cases come oldest first, so the newest version of each class remains.
+        let mut newest_by_class = BTreeMap::new();
         for case in self.cases_of(uuid)? {
             // Such a case may stem from a stricter version, which withdraws from some hubs only.
             let is_doubtful = case.class.0 == Class::SourceProtection && case.is_stopped();
@@ -67,17 +73,18 @@ impl Withdrawals {
                 && case.origin == self.log.me
                 && !is_doubtful
             {
-                newest.insert(case.class.0, copy.version);
+                newest_by_class.insert(case.class.0, copy.version);
             }
         }
 
+        // The original reason and requester may have been lost in the restore.
         let recall = self.recall(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
-        for (class, version) in newest {
-            let order = match &recall {
+        for (class, version) in newest_by_class {
+            let request = match &recall {
                 Some(recall) => LocalWithdrawalRequest::new(*uuid, class, &recall.reason, &recall.by),
                 None => LocalWithdrawalRequest::new(*uuid, class, REASON, ""),
             };
-            self.withdraw_up_to(&order, version)?;
+            self.withdraw_up_to(&request, version)?;
         }
         Ok(())
     }

@@ -35,6 +35,8 @@ impl Withdrawals {
         Ok(has_arrivals)
     }
 
+    /// Links one rebuilt derived version to those of its `pending` inputs that have arrived. Returns whether any
+    /// has.
     fn resolve_inputs(&self, pending: &[PendingRow]) -> Result<bool, ServiceError> {
         let Some(derived) = pending.first().map(|row| row.input.derived) else { return Ok(false) };
         let mut sources = BTreeSet::new();
@@ -44,6 +46,8 @@ impl Withdrawals {
             let log = input.leaf.log;
             let index = match self.store.logs.index_of(&log, &input.leaf.leaf) {
                 Ok(Some(index)) => index,
+
+                // The input's leaf is not replicated yet.
                 Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
                 Err(error) => return Err(error.into()),
             };
@@ -52,6 +56,7 @@ impl Withdrawals {
                 sources.insert(source);
                 resolved.push((name.clone(), None));
             } else if let Some(case) = WithdrawalCase::get(&self.store, &log, index)? {
+                // The input was withdrawn meanwhile, so it will never arrive.
                 self.withdraw_with_input(&derived, &case)?;
             }
         }
@@ -61,6 +66,7 @@ impl Withdrawals {
 
         lineage::record(&self.publisher.catalog, derived.uuid, derived.version, sources.clone())?;
 
+        // Each input may have been withdrawn or restricted while the link was missing.
         let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };
         for source in sources {
             cascade::queue_examination(&source.uuid, &mut update);
@@ -85,8 +91,8 @@ impl Withdrawals {
             let is_due = case.is_none_or(|case| case.destroyed.is_none() && is_stronger_class(class, case.class.0));
 
             if is_due && copy.origin == self.log.me {
-                let order = LocalWithdrawalRequest::new(derived.uuid, class, "an input was withdrawn", "an input");
-                self.withdraw_up_to(&order, derived.version)?;
+                let request = LocalWithdrawalRequest::new(derived.uuid, class, "an input was withdrawn", "an input");
+                self.withdraw_up_to(&request, derived.version)?;
             }
         }
         Ok(())

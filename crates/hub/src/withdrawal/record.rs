@@ -146,25 +146,33 @@ impl Withdrawals {
     /// Adds logged withdrawals to the register, and deletes their envelopes, so that nobody can fetch them or is sent them.
     pub(super) fn register_withdrawal(
         &self,
-        order: &LocalWithdrawalRequest,
+        request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
-        let before = self.recall(&order.uuid)?;
-        let is_new =
-            |view: &&ReleasedView| before.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
-        let new: Vec<&ReleasedView> = views.iter().filter(is_new).collect();
-        if new.is_empty() {
+        let previous = self.recall(&request.uuid)?;
+        let mut new_views: Vec<&ReleasedView> = views.iter().collect();
+        if let Some(previous) = &previous {
+            new_views.retain(|view| !previous.covers(&view.leaf, request.class));
+        }
+        if new_views.is_empty() {
             return Ok(());
         }
-        let LocalWithdrawalRequest { uuid, class, reason, by } = order.clone();
-        let views = before.map(|recall| recall.views).unwrap_or_default();
-        let mut recall =
-            WithdrawalRecord { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() };
-        recall.views.extend(new.iter().map(|view| (view.leaf.leaf, ((*view).clone(), WithdrawCode(class)))));
-        self.store.envelopes.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
-        self.save_recalls(&[recall])?;
+
+        let LocalWithdrawalRequest { uuid, class, reason, by } = request.clone();
+        let class = WithdrawCode(class);
+        let mut all_views = previous.map(|record| record.views).unwrap_or_default();
+        let mut envelopes = Vec::new();
+        for view in new_views {
+            all_views.insert(view.leaf.leaf, (view.clone(), class));
+            envelopes.extend(view.envelope);
+        }
+        self.store.envelopes.erase_envelopes(&envelopes)?;
+
+        // Earlier receipts do not cover the new views, so every hub is asked again.
+        let record = WithdrawalRecord { uuid, class, reason, by, at, views: all_views, reports: BTreeMap::new() };
+        self.save_recalls(&[record])?;
         self.recalled.notify_one();
         Ok(())
     }
@@ -177,8 +185,8 @@ impl Withdrawals {
     ) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
         let mut changed = Vec::new();
-        for (asked, report) in reports {
-            if let Some(mut recall) = self.recall(&asked.uuid)?.filter(|recall| recall.views == asked.views) {
+        for (queried, report) in reports {
+            if let Some(mut recall) = self.recall(&queried.uuid)?.filter(|recall| recall.views == queried.views) {
                 recall.reports.insert(hub, report);
                 changed.push(recall);
             }
@@ -189,10 +197,12 @@ impl Withdrawals {
     fn save_recalls(&self, recalls: &[WithdrawalRecord]) -> Result<(), StoreError> {
         let snapshot = self.log.membership.snapshot();
         let mut update = WithdrawalBatch::default();
+
         // A suspended hub is asked once it is reinstated.
         let may_answer = |hub: &&HubEntry| matches!(hub.status, HubStatus::Active | HubStatus::Suspended);
         let hubs = snapshot.roster.hubs().iter().filter(may_answer).map(|hub| hub.id);
         let others: Vec<HubId> = hubs.filter(|hub| *hub != self.log.me).collect();
+
         for recall in recalls {
             let is_pending = others.iter().any(|hub| !recall.is_settled_with(hub));
             update.cursors.push(rows::put(format!("{RECALL}{}", recall.uuid), recall));

@@ -27,18 +27,20 @@ impl Withdrawals {
     pub(super) fn apply_supersessions(&self, origin: HubId, views: &[LeafRef]) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         let mut envelopes = Vec::new();
-        let mut newest = BTreeMap::new();
+        let mut newest_by_object = BTreeMap::new();
 
         for view in views {
+            // A log may be scanned twice, but each view is handled once.
             if superseded::has_ended(&self.store, &view.leaf)? {
                 continue;
             }
+
             update.cursors.push(superseded::ended_row(&view.leaf));
             envelopes.push(HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0));
             self.store.queues.remove_inbox(&view.log, view.index)?;
 
             if let Some((uuid, version)) = version_at(&self.store, &view.log, view.index)? {
-                let last = newest.entry(uuid).or_insert(version);
+                let last = newest_by_object.entry(uuid).or_insert(version);
                 *last = version.max(*last);
             }
 
@@ -51,10 +53,11 @@ impl Withdrawals {
             return Ok(());
         }
 
-        for (uuid, last) in newest {
+        for (uuid, last) in newest_by_object {
             self.hide_up_to(origin, &uuid, last, &mut update)?;
             self.restrict_derived(origin, &uuid, Some(last), &mut update)?;
         }
+
         self.store.envelopes.erase_envelopes(&envelopes)?;
         self.store.update(update)?;
         self.cascading.notify_one();

@@ -24,6 +24,7 @@ impl Withdrawals {
         if is_withdrawn(&self.store, &log, index)? {
             return Ok(false);
         }
+
         self.store.receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])?;
         Ok(true)
     }
@@ -33,11 +34,14 @@ impl Withdrawals {
         if self.store.cursors.cursor(BACKFILLED)?.is_some() {
             return Ok(());
         }
+
         let mut copies = Vec::new();
         for case in self.cases()?.into_iter().filter(|case| case.destroyed.is_none()) {
-            let record = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
-            copies.extend(record.map(|record| (record, case.class.0)));
+            if let Some(record) = case.load_copy(&self.store)? {
+                copies.push((record, case.class.0));
+            }
         }
+
         if !copies.is_empty() {
             self.store.cursors.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
             self.publisher.suppressions.notice_pending();

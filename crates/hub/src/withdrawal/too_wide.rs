@@ -1,16 +1,17 @@
 //! When a new version has a stricter marking, withdraws earlier versions from the hubs that it excludes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::release_table;
-use crate::catalog::views::in_planned_order;
+use crate::catalog::views::{ReleasedView, in_planned_order};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
 use crate::publish::narrowing;
@@ -21,6 +22,13 @@ const FEED: &str = "withdrawal/stricter-feed";
 /// Lets changes gather, so that a bulk import is examined in pages.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
+
+/// Whether a person has confirmed the withdrawals that wait for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Confirmation {
+    Given,
+    Absent,
+}
 
 /// Examines each local version as it is stored, for as long as the node runs.
 pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
@@ -50,6 +58,7 @@ impl Withdrawals {
             follower.set_position(catalog.head()?)?;
             return Ok(false);
         }
+
         follower.advance(|changes| {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
             let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
@@ -62,7 +71,9 @@ impl Withdrawals {
     pub fn confirm_too_wide(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
         let objects = self.publisher.unconfirmed_withdrawals()?;
         for uuid in &objects {
-            self.publisher.catalog.current(uuid)?.live().map_or(Ok(()), |record| self.examine(&record, true))?;
+            if let Some(record) = self.publisher.catalog.current(uuid)?.live() {
+                self.withdraw_from_excluded_hubs(&record, Confirmation::Given)?;
+            }
         }
         Ok(objects)
     }
@@ -74,10 +85,11 @@ impl Withdrawals {
 
     /// Withdraws the earlier views that a local version shows to be too wide, unless that waits for a confirmation.
     pub(super) fn examine_version(&self, new: &ObjectRecord) -> Result<(), ServiceError> {
-        self.examine(new, false)
+        self.withdraw_from_excluded_hubs(new, Confirmation::Absent)
     }
 
-    fn examine(&self, new: &ObjectRecord, is_confirmed: bool) -> Result<(), ServiceError> {
+    /// Withdraws the versions before `new` from the hubs that were given something which `new` withholds from them.
+    fn withdraw_from_excluded_hubs(&self, new: &ObjectRecord, confirmation: Confirmation) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
         let version = new.object.version;
         let catalog = &self.publisher.catalog;
@@ -87,43 +99,70 @@ impl Withdrawals {
         }
 
         let Some(table) = release_table(catalog, new)? else { return Ok(()) };
-        let units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
-        let mut hubs = narrowing::hubs(catalog, &earlier, &table, units)?;
+        let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
+        let mut excluded = narrowing::hubs(catalog, &earlier, &table, load_units)?;
+
         let unconfirmed =
             UnconfirmedWithdrawal::of(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
-        // A later version resolves an unconfirmed withdrawal: it either releases the units again, or they are withdrawn now.
-        if let Some(waiting) = unconfirmed.as_ref().filter(|waiting| waiting.version < version) {
-            let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
-            hubs.extend(narrowing::hubs(catalog, &before, &table, units)?);
+        let mut must_wait = false;
+        if let Some(waiting) = &unconfirmed {
+            if waiting.version < version {
+                // A later version resolves an unconfirmed withdrawal: it either releases the units again, or they are
+                // withdrawn now.
+                let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
+                excluded.extend(narrowing::hubs(catalog, &before, &table, load_units)?);
+            } else {
+                must_wait = confirmation == Confirmation::Absent && self.log.may_log_release().is_ok();
+            }
         }
-        let waits = unconfirmed.as_ref().is_some_and(|waiting| waiting.version == version)
-            && !is_confirmed
-            && self.log.may_log_release().is_ok();
-        let settle = || Ok(unconfirmed.map_or(Ok(()), |waiting| waiting.remove(&self.publisher))?);
-        if hubs.is_empty() {
-            return settle();
+
+        if !excluded.is_empty() {
+            let views = self.find_too_wide_views(new, &earlier, &excluded)?;
+            self.queue_derived_from_views(uuid, &views)?;
+            if must_wait {
+                tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
+                return Ok(());
+            }
+
+            let reason = format!("version {version} has a stricter marking");
+            let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
+            self.withdraw_views(&request, &views, &[])?;
         }
-        let mut views = self.publisher.catalog.views_of_all(&earlier)?;
-        let pruned = catalog.views_of_all(&self.pruned_editions(&uuid, version)?)?;
+
+        if let Some(waiting) = unconfirmed {
+            waiting.remove(&self.publisher)?;
+        }
+        Ok(())
+    }
+
+    /// The views of the versions before `new` that one of the `excluded` hubs may hold.
+    fn find_too_wide_views(
+        &self,
+        new: &ObjectRecord,
+        earlier: &[ObjectRecord],
+        excluded: &BTreeSet<HubId>,
+    ) -> Result<Vec<ReleasedView>, ServiceError> {
+        let catalog = &self.publisher.catalog;
+        let mut views = catalog.views_of_all(earlier)?;
+        let pruned = catalog.views_of_all(&self.pruned_editions(&new.object.uuid, new.object.version)?)?;
         views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));
+
         // Also withdraw unreleased versions, because a restore that loses the new version would serve them again. Unknown
         // recipients may be any hub.
-        views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.hubs.is_empty());
-        // The local copies are kept, but objects derived from them may also have been shared too widely.
+        views.retain(|view| !view.hubs.is_disjoint(excluded) || view.hubs.is_empty());
+        Ok(views)
+    }
+
+    /// Queues the objects derived from these views for withdrawal, since they may also have been shared too widely.
+    fn queue_derived_from_views(&self, uuid: ObjectUuid, views: &[ReleasedView]) -> Result<(), ServiceError> {
         let mut update = WithdrawalBatch::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {
             let source = LineageSource { uuid, version: view.version, origin: self.log.me };
             cascade::queue(&source, Class::SourceProtection, &mut update);
         }
+
         self.store.update(update)?;
         self.cascading.notify_one();
-        if waits {
-            tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
-            return Ok(());
-        }
-        let reason = format!("version {version} has a stricter marking");
-        let order = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
-        self.withdraw_views(&order, &views, &[])?;
-        settle()
+        Ok(())
     }
 }

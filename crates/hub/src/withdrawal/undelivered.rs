@@ -61,6 +61,7 @@ impl WithdrawalRecord {
         if receipt.is_some_and(|receipt| *receipt != Receipt::Unaware) {
             return None;
         }
+
         match (hub.status, snapshot.barred.get(&hub.id)) {
             (HubStatus::Removed, _) => Some(UndeliveredReason::Removed),
             (HubStatus::Left, _) => Some(UndeliveredReason::Left),
@@ -76,10 +77,19 @@ impl Withdrawals {
     pub fn undelivered(&self, uuid: &ObjectUuid) -> Result<Vec<UnnotifiedRecipient>, StoreError> {
         let Some(recall) = self.recall(uuid)? else { return Ok(Vec::new()) };
         let snapshot = self.log.membership.snapshot();
-        let undelivered = |hub: &HubEntry| {
-            let reason = recall.exclusion(&snapshot, hub).filter(|_| recall.was_given_to(&hub.id))?;
-            Some(UnnotifiedRecipient { country: hub.country.to_string(), domain: hub.domain.clone(), reason })
-        };
-        Ok(snapshot.roster.hubs().iter().filter_map(undelivered).collect())
+
+        let mut recipients = Vec::new();
+        for hub in snapshot.roster.hubs() {
+            if let Some(reason) = recall.exclusion(&snapshot, hub)
+                && recall.was_given_to(&hub.id)
+            {
+                recipients.push(UnnotifiedRecipient {
+                    country: hub.country.to_string(),
+                    domain: hub.domain.clone(),
+                    reason,
+                });
+            }
+        }
+        Ok(recipients)
     }
 }

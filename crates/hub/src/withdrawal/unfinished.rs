@@ -92,6 +92,8 @@ impl Withdrawals {
         Ok(is_finished)
     }
 
+    /// Logs the missing supersessions of one object, and hides its superseded version. Returns whether all are in
+    /// the log.
     fn log_scope(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
         let views = unlogged_views(&self.publisher, scope)?;
         for views in views.chunks(LEAVES_PER_APPEND) {

@@ -27,18 +27,25 @@ pub(super) fn targets<'l>(
     let mut found = BTreeMap::new();
     let mut unopened = Vec::new();
     for (index, leaf) in leaves {
-        match store.logs.opening(log, index)?.map(|opening| WithdrawShare::decode(&opening.share)) {
-            Some(Ok(share)) => {
-                found.insert(leaf.binding, (share.target_log.unwrap_or(*log), share.target, share.reason.0));
-            }
-            Some(Err(_)) => {}
-            None => unopened.push(leaf.binding),
+        let Some(opening) = store.logs.opening(log, index)? else {
+            unopened.push(leaf.binding);
+            continue;
+        };
+
+        // Not every private leaf is a withdrawal.
+        if let Ok(share) = WithdrawShare::decode(&opening.share) {
+            found.insert(leaf.binding, (share.target_log.unwrap_or(*log), share.target, share.reason.0));
         }
     }
+
     // A hub that was recovered without a backup may lack an earlier log generation.
     found.retain(|_, (log, index, _)| store.logs.log_size(log).is_ok_and(|size| index.0 < size.0));
+    if unopened.is_empty() {
+        return Ok(found);
+    }
+
     unopened.sort_unstable();
-    for generation in generations.filter(|_| !unopened.is_empty()) {
+    for generation in generations {
         match scan(store, generation, &unopened) {
             Err(StoreError::UnknownLog { .. }) => {}
             targets => found.extend(targets?),
@@ -55,6 +62,7 @@ fn scan(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding,
         let openings = store.logs.openings(&log, from, OPENINGS_PER_READ)?;
         let Some((last, _)) = openings.last() else { return Ok(found) };
         from = LeafIndex(last.0 + 1);
+
         for (index, opening) in openings {
             if ReleaseShare::decode(&opening.share).is_ok_and(|release| release.views == 0) {
                 let possible = Class::ALL.map(|class| (withdrawal_binding(&opening.r, class), (log, index, class)));

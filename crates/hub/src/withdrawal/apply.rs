@@ -1,0 +1,221 @@
+//! Applies a withdrawal to the copies here: stops serving them, and opens a case for the destruction of each
+//! (`protocol-spec/13-withdrawal.md`, 13.2 and 13.4).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::queues::Queue;
+use cresset_provenance::withdrawal::WithdrawalBatch;
+
+use super::class::is_stronger_class;
+use super::follow::LoggedWithdrawal;
+use super::mass::RecentWithdrawals;
+use super::{Class, WithdrawalCase, Withdrawals};
+use crate::catalog::superseded;
+use crate::{review, suppression};
+
+/// The withdrawal cases that one batch changes, by the position of the withdrawn leaf.
+type CasesByLeaf = BTreeMap<(LogId, LeafIndex), WithdrawalCase>;
+
+impl Withdrawals {
+    /// Stops serving copies that `origin` has withdrawn, and opens a case for the destruction of each, in one
+    /// write.
+    ///
+    /// If the origin withdraws too much in a day, its key may be stolen, and the cases wait for a person's
+    /// confirmation.
+    pub(super) fn open_cases_for(
+        &self,
+        origin: HubId,
+        log_size: u64,
+        withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
+    ) -> Result<(), StoreError> {
+        let _cases = self.cases.lock();
+        let now = self.log.now();
+        let mut update = WithdrawalBatch::default();
+
+        // Local copies are passed one object at a time. The mass withdrawal limit counts each partner separately from this hub.
+        let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
+        let partner = self.partner_of(origin, first)?;
+        let counter_name = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
+        let mut recent = RecentWithdrawals::of(&self.store, &counter_name, now)?;
+        let was_mass = recent.is_mass(log_size);
+
+        // The suppression list keeps withdrawn content from being published again.
+        let copies = withdrawn.iter().filter_map(|(withdrawal, copy)| Some((copy.as_ref()?, withdrawal.class)));
+        update.cursors = suppression::pending_rows(copies);
+
+        let mut cases = CasesByLeaf::new();
+        for (withdrawal, copy) in withdrawn {
+            let case = match self.find_case(&cases, &withdrawal)? {
+                Some(existing) => escalate_case(existing, &withdrawal),
+                None => Some(self.start_case(origin, &withdrawal, copy, now, &mut update)?),
+            };
+            if let Some(case) = case {
+                recent.count(&case, now);
+                cases.insert((withdrawal.log, withdrawal.index), case);
+            }
+        }
+        if cases.is_empty() {
+            return Ok(());
+        }
+
+        // Crossing the limit also stops the destructions that were scheduled before.
+        if !was_mass && recent.is_mass(log_size) {
+            tracing::warn!(hub = %origin, "a mass withdrawal: nothing more is destroyed until a person confirms it");
+            self.add_open_cases(origin, partner, &mut cases)?;
+        }
+
+        for case in cases.values_mut() {
+            case.is_mass |= recent.stops(case, log_size);
+            case.save_as_open(&mut update);
+            self.queue_case(case, &mut update);
+        }
+
+        recent.save(&counter_name, &mut update);
+        self.store.update(update)?;
+
+        self.publisher.suppressions.notice_pending();
+        self.due.notify_one();
+        self.cascading.notify_one();
+        self.revision.fetch_add(1, Ordering::SeqCst);
+        tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
+        Ok(())
+    }
+
+    /// The existing case of a withdrawn leaf, from the current batch or else from the store.
+    fn find_case(
+        &self,
+        batch: &CasesByLeaf,
+        withdrawal: &LoggedWithdrawal,
+    ) -> Result<Option<WithdrawalCase>, StoreError> {
+        match batch.get(&(withdrawal.log, withdrawal.index)) {
+            Some(case) => Ok(Some(case.clone())),
+            None => WithdrawalCase::get(&self.store, &withdrawal.log, withdrawal.index),
+        }
+    }
+
+    /// Handles the first withdrawal of a leaf: stops serving its copy and fetching its envelope, and returns the new case.
+    fn start_case(
+        &self,
+        origin: HubId,
+        withdrawal: &LoggedWithdrawal,
+        copy: Option<ObjectRecord>,
+        now: UnixSeconds,
+        update: &mut WithdrawalBatch,
+    ) -> Result<WithdrawalCase, StoreError> {
+        let LoggedWithdrawal { log, index, class, at, needs_person } = *withdrawal;
+        if let Some(record) = &copy {
+            self.stop_serving(record, update)?;
+        }
+        self.store.queues.remove_inbox(&log, index)?;
+
+        // A copy without its data key cannot be decrypted, so nothing is left to destroy.
+        let is_destroyed = copy.as_ref().is_some_and(|record| record.data_key.is_none());
+
+        Ok(WithdrawalCase {
+            origin,
+            log,
+            index,
+            object: copy.map(|record| record.object),
+            class: WithdrawCode(class),
+            since: at,
+            is_mass: needs_person,
+            is_confirmed: false,
+            destroyed: if is_destroyed { Some(now) } else { None },
+        })
+    }
+
+    /// Adds the stored open cases of the same origin and partner to a batch.
+    fn add_open_cases(
+        &self,
+        origin: HubId,
+        partner: Option<ConsortiumId>,
+        batch: &mut CasesByLeaf,
+    ) -> Result<(), StoreError> {
+        for case in self.open_cases()? {
+            if case.origin == origin && self.partner_of(origin, case.object)? == partner {
+                batch.entry((case.log, case.index)).or_insert(case);
+            }
+        }
+        Ok(())
+    }
+
+    /// The partner that a copy came from, if this hub imported it.
+    pub(super) fn partner_of(
+        &self,
+        origin: HubId,
+        copy: Option<ObjectRef>,
+    ) -> Result<Option<ConsortiumId>, StoreError> {
+        if origin != self.log.me {
+            return Ok(None);
+        }
+
+        let Some(copy) = copy else { return Ok(None) };
+        Ok(self.publisher.catalog.import(&copy.uuid)?.map(|import| import.partner))
+    }
+
+    fn stop_serving(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+        self.hide_in(record, update)?;
+        if record.origin != self.log.me {
+            let statement = SlotStatement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
+            update.statements.push(codec::encode(&statement));
+        }
+        Ok(())
+    }
+
+    /// Stops serving one stored version, and keeps it.
+    pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        let mut update = WithdrawalBatch::default();
+        self.hide_in(record, &mut update)?;
+        if update.standings.is_empty() && update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
+    }
+
+    /// Adds to `update` the changes that stop one copy from being served, or from being accepted in review.
+    pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+        match record.standing {
+            ObjectStatus::Own | ObjectStatus::Admitted => {
+                update.standings.push((record.object, ObjectStatus::Withdrawn));
+            }
+            // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
+            ObjectStatus::Held => {
+                let mut numbers = Vec::new();
+                for (number, case) in review::cases(&self.review)? {
+                    if matches!(case, review::ReviewQueueCase::Received(held) if held.object == record.object) {
+                        numbers.push(number);
+                    }
+                }
+
+                self.store.queues.remove(Queue::Review, &numbers)?;
+                update.standings.push((record.object, ObjectStatus::Dropped));
+            }
+            // The copy was hidden only because it is superseded. Without that mark, it counts as withdrawn.
+            ObjectStatus::Withdrawn if superseded::is_hidden(&self.store, record)? => {
+                update.cursors.push((superseded::hidden_key(&record.object), None));
+            }
+            ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
+        let ObjectRef { log, index, .. } = record.object;
+        Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
+    }
+}
+
+/// The case after a repeated withdrawal. `None` if that has no effect: the copy is gone, or the class is no stronger.
+fn escalate_case(case: WithdrawalCase, withdrawal: &LoggedWithdrawal) -> Option<WithdrawalCase> {
+    if case.destroyed.is_some() || !is_stronger_class(withdrawal.class, case.class.0) {
+        return None;
+    }
+
+    // A deadline that is running is not extended.
+    let since = if case.class.0 == Class::SourceProtection { case.since } else { withdrawal.at };
+    Some(WithdrawalCase { class: WithdrawCode(withdrawal.class), since, ..case })
+}
