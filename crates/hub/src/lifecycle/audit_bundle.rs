@@ -20,6 +20,7 @@ pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), Heartb
     if !can_write || lifecycle.store.queues.statements(1)?.is_empty() {
         return Ok(());
     }
+
     HeartbeatWriter::resume(lifecycle.sync.clone()).slot(UnixSeconds(log.now().0 / SLOT_S * SLOT_S))
 }
 
@@ -33,6 +34,7 @@ pub fn sign(
     let (_, entry) = snapshot.roster.log(&statement.log).ok_or(SigningError::NoKeys)?;
     let held = log_keys::held(&*lifecycle.keys, entry)?;
     let current = held.iter().find(|held| entry.keys_at(at) == Some(&held.period.keys)).ok_or(SigningError::NoKeys)?;
+
     Ok(statement.sign_with(log_keys::sign(&*lifecycle.keys, &current.names, &statement.signing_bytes())?))
 }
 

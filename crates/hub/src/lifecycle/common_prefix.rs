@@ -17,16 +17,17 @@ pub(crate) async fn common_with(
     head: &SignedCheckpoint,
     size: TreeSize,
 ) -> Result<TreeSize, CommonPrefixError> {
-    let both_have = size.min(head.checkpoint.size);
-    if agrees(lifecycle, hub, head, both_have).await? {
+    let comparable = size.min(head.checkpoint.size);
+    if agrees(lifecycle, hub, head, comparable).await? {
         return Ok(size);
     }
+
     // Binary search: every prefix of a common prefix is common.
     let mut common = 0;
-    let mut other = both_have.0;
-    while other - common > 1 {
-        let middle = common + (other - common) / 2;
-        if agrees(lifecycle, hub, head, TreeSize(middle)).await? { common = middle } else { other = middle }
+    let mut diverged = comparable.0;
+    while diverged - common > 1 {
+        let middle = common + (diverged - common) / 2;
+        if agrees(lifecycle, hub, head, TreeSize(middle)).await? { common = middle } else { diverged = middle }
     }
     Ok(TreeSize(common))
 }
@@ -39,16 +40,17 @@ pub(super) async fn agrees(
     size: TreeSize,
 ) -> Result<bool, CommonPrefixError> {
     let checkpoint = &head.checkpoint;
-    let here = lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?;
+    let local_frontier = lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?;
     if size == TreeSize(0) || size == checkpoint.size {
-        return Ok(size == TreeSize(0) || here.root() == checkpoint.root);
+        return Ok(size == TreeSize(0) || local_frontier.root() == checkpoint.root);
     }
+
     // The inclusion proof of leaf `size` contains the hashes of the peer's tree over all earlier leaves.
     let index = LeafIndex(size.0);
     let request = PathRequest { log: lifecycle.log.id, index, size: checkpoint.size, root: checkpoint.root };
     let path = lifecycle.network.request_path(hub, request).await.map_err(|_| CommonPrefixError::NoAnswer(hub))?;
-    let there = path.frontier_before(index, checkpoint).map_err(|_| CommonPrefixError::NoAnswer(hub))?;
-    Ok(there == here)
+    let peer_frontier = path.frontier_before(index, checkpoint).map_err(|_| CommonPrefixError::NoAnswer(hub))?;
+    Ok(peer_frontier == local_frontier)
 }
 
 /// Why the common prefix is unknown.

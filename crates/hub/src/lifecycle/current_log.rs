@@ -27,16 +27,19 @@ pub async fn find(
     loop {
         for peer in network.peers() {
             let Some(log) = listed(membership, network, peer.hub, clock).await else { continue };
-            let known = data_dir.manifest()?;
-            if LogManifest::log_id(&known) == log {
-                return data_dir.mark_log_begun(&known.value().origin);
+
+            let stored_manifest = data_dir.manifest()?;
+            if LogManifest::log_id(&stored_manifest) == log {
+                return data_dir.mark_log_begun(&stored_manifest.value().origin);
             }
+
             if let Some(manifest) = manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
                 // A peer has the log's first leaf, so the log is not new, even if this disk is empty.
                 data_dir.mark_log_begun(&manifest.value().origin)?;
                 return data_dir.add_next_manifest(&manifest);
             }
         }
+
         tokio::time::sleep(LOOK_PERIOD).await;
     }
 }
@@ -60,9 +63,10 @@ pub(crate) async fn listed(
     clock: &Clock,
 ) -> Option<LogId> {
     loop {
-        let before = membership.snapshot().roster.version();
-        let answer = network.roster(peer, RosterRequest::After(before)).await.ok()?;
-        let RosterResponse::Rosters(rosters) = answer else { return None };
+        let current_version = membership.snapshot().roster.version();
+        let response = network.roster(peer, RosterRequest::After(current_version)).await.ok()?;
+        let RosterResponse::Rosters(rosters) = response else { return None };
+
         let accepted = cresset_tasks::block_in_place(|| membership.accept(&rosters, clock()));
         match accepted {
             // One response holds only a few versions.
@@ -85,8 +89,9 @@ async fn manifest(
 ) -> Option<Canonical<LogManifest>> {
     let request = EntriesRequest { log, from: LeafIndex(0), to: LeafIndex(1), head: TreeSize(1) };
     let package = network.fetch_entries(hub, request).await.ok()?.next().await.ok()??;
-    let genesis =
-        Package::decode(&package).ok()?.entries.into_iter().next()?.check(consortium, &log).ok()?.into_entry();
+    let first_entry = Package::decode(&package).ok()?.entries.into_iter().next()?;
+    let genesis = first_entry.check(consortium, &log).ok()?.into_entry();
+
     match PublicShare::decode(&genesis.leaf, &log, &genesis.opening?.share).ok()? {
         PublicShare::Genesis(share) if log_id_of(&share.manifest) == log => LogManifest::decode(&share.manifest).ok(),
         _ => None,

@@ -34,12 +34,13 @@ const STATED: &str = "leaving/stated";
 
 /// Waits for a request to leave, and carries it out.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
-    let Some(order) = lifecycle.log.leaving.ordered().await else { return };
+    let Some(decision) = lifecycle.log.leaving.ordered().await else { return };
+
     loop {
-        let work = lifecycle.clone();
-        let order = order.clone();
-        let left = cresset_tasks::spawn_blocking(move || leave(&work, &order)).await;
-        let trouble = match left {
+        let service = lifecycle.clone();
+        let decision = decision.clone();
+        let outcome = cresset_tasks::spawn_blocking(move || leave(&service, &decision)).await;
+        let trouble = match outcome {
             Ok(Ok(())) => {
                 lifecycle.log.leaving.note(None);
                 return tracing::warn!(origin = %lifecycle.log.origin, "this hub has left; its log is closed");
@@ -47,6 +48,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "leaving stopped unexpectedly".to_owned(),
         };
+
         tracing::warn!(trouble, "cannot finish leaving yet; retrying");
         lifecycle.log.leaving.note(Some(trouble));
         tokio::time::sleep(RETRY).await;
@@ -57,7 +59,11 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
 pub fn closed_at(lifecycle: &LifecycleService) -> Result<Option<LeafIndex>, StoreError> {
     let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let is_signed = lifecycle.store.logs.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
-    Ok((is_signed && lifecycle.store.logs.is_closed(&lifecycle.log.id)?).then(|| LeafIndex(size.0.saturating_sub(1))))
+    if !is_signed || !lifecycle.store.logs.is_closed(&lifecycle.log.id)? {
+        return Ok(None);
+    }
+
+    Ok(Some(LeafIndex(size.0.saturating_sub(1))))
 }
 
 /// The logs that this hub has written.
@@ -67,17 +73,21 @@ pub fn own_logs(lifecycle: &LifecycleService) -> BTreeSet<LogId> {
     listed.iter().map(|log| log.id).chain([lifecycle.log.id]).collect()
 }
 
+/// Destroys the data of other hubs, logs that, and closes the log. Succeeds once the CLOSE leaf is signed.
 fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(), LeavingError> {
     // Wait for a running ingest batch to be stored; no new one starts.
     drop(lifecycle.sync.ingest.intake.lock());
     let destruction = destroy(lifecycle, leaving)?;
+
     if closed_at(lifecycle)?.is_some() {
         return Ok(drop_statements(lifecycle)?);
     }
+
     // Until the start-up check passes, nothing is signed, and this disk may lack the end of the log.
     if !lifecycle.log.writer.status().gate_open {
         return Err(LeavingError::GateClosed);
     }
+
     if !lifecycle.store.logs.is_closed(&lifecycle.log.id)? {
         state(lifecycle)?;
     }
@@ -87,12 +97,12 @@ fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(
 
 /// Writes time-slot leaves until all queued receipts and destruction records are logged.
 fn state(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
-    let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
-    let next = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
-    while let Some(waiting) = next()? {
-        pulse.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
+    let heartbeat = HeartbeatWriter::resume(lifecycle.sync.clone());
+    let first_queued = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
+    while let Some(waiting) = first_queued()? {
+        heartbeat.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
         // The leaf is still in the writer's queue. Appending a second one would log the same records twice.
-        if next()? == Some(waiting) {
+        if first_queued()? == Some(waiting) {
             return Err(LeavingError::Unwritten);
         }
     }
@@ -101,20 +111,50 @@ fn state(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
 
 /// Destroys the data received from other hubs, and then the keys.
 fn destroy(lifecycle: &LifecycleService, leaving: &LeaveDecision) -> Result<DestructionStatus, LeavingError> {
+    let destruction = destroy_received_objects(lifecycle, leaving)?;
+
+    lifecycle.store.sightings.remove_sightings()?;
+    for contacts in lifecycle.store.contacts()?.iter().filter(|contacts| contacts.hub != lifecycle.me) {
+        lifecycle.store.erase_contacts(&contacts.hub)?;
+    }
+    lifecycle.store.destroy_foreign_envelopes(&lifecycle.me, &own_logs(lifecycle))?;
+
+    lifecycle.log.data_dir.remove_group_documents()?;
+    for period in lifecycle.membership.encryption_keys().into_keys() {
+        lifecycle.log.data_dir.remove_encryption_key(period)?;
+        lifecycle.membership.forget_encryption_key(period);
+    }
+    Ok(destruction)
+}
+
+/// Destroys the objects of other hubs, except those under a legal hold, and queues a statement on each for the log.
+fn destroy_received_objects(
+    lifecycle: &LifecycleService,
+    leaving: &LeaveDecision,
+) -> Result<DestructionStatus, LeavingError> {
     let at = lifecycle.log.now();
+    let are_holds_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
+
+    // A hold that comes with the decision to leave replaces an earlier one on the same object.
+    let mut grounds = BTreeMap::new();
+    for hold in lifecycle.sync.withdrawals.legal_holds()? {
+        grounds.insert(hold.uuid, hold.ground);
+    }
+    for hold in &leaving.holds {
+        grounds.insert(hold.object, hold.ground.clone());
+    }
+
     let mut destruction = DestructionStatus::Complete;
-    let is_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
-    let standing = lifecycle.sync.withdrawals.legal_holds()?.into_iter().map(|hold| (hold.uuid, hold.ground));
-    let grounds: BTreeMap<_, _> =
-        standing.chain(leaving.holds.iter().map(|hold| (hold.object, hold.ground.clone()))).collect();
     lifecycle.store.destroy_foreign_objects(&lifecycle.me, |record, leaf| {
         let hold = grounds.get(&record.object.uuid);
         if hold.is_some() {
             destruction = DestructionStatus::SomeKept;
+            // A retry meets the kept objects again, and must not log them twice.
+            if are_holds_stated {
+                return ObjectDisposition::Stated;
+            }
         }
-        if hold.is_some() && is_stated {
-            return ObjectDisposition::Stated;
-        }
+
         let statement = SlotStatement::Erase {
             target: LeafRef { log: record.object.log, index: record.object.index, leaf },
             extent: ErasedExtent::PayloadAndOpening,
@@ -125,17 +165,8 @@ fn destroy(lifecycle: &LifecycleService, leaving: &LeaveDecision) -> Result<Dest
         let statement = codec::encode(&statement);
         if hold.is_some() { ObjectDisposition::Kept(statement) } else { ObjectDisposition::Destroyed(statement) }
     })?;
+
     lifecycle.store.cursors.set_cursor(STATED, &[])?;
-    lifecycle.store.sightings.remove_sightings()?;
-    for held in lifecycle.store.contacts()?.iter().filter(|held| held.hub != lifecycle.me) {
-        lifecycle.store.erase_contacts(&held.hub)?;
-    }
-    lifecycle.store.destroy_foreign_envelopes(&lifecycle.me, &own_logs(lifecycle))?;
-    lifecycle.log.data_dir.remove_group_documents()?;
-    for period in lifecycle.membership.encryption_keys().into_keys() {
-        lifecycle.log.data_dir.remove_encryption_key(period)?;
-        lifecycle.membership.forget_encryption_key(period);
-    }
     Ok(destruction)
 }
 
@@ -159,6 +190,7 @@ fn close(lifecycle: &LifecycleService, destruction: DestructionStatus) -> Result
         successor: None,
         destruction: Some(destruction),
     });
+
     let leaf = lifecycle.log.maker(false).public(&share, Binding([0; 32]))?;
     let key = PublishKey(domain::LOG.digest(&[b"close", lifecycle.log.id.as_bytes()]));
     // The normal lane, so that everything appended earlier is written first.

@@ -40,27 +40,29 @@ impl Loss {
     }
 }
 
-/// One warning for each kind of loss. Reads every record.
+/// Scans the whole catalog for own objects that a restore left incomplete, and returns one warning for each kind of
+/// loss.
 pub(super) fn warnings(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
     let mut lost = Loss::new("not served here, because the newest version is lost; publish it again or withdraw it");
     let mut partial = Loss::new("only the shared part is back; publish the file again to get the rest");
-    let mut unknown =
+    let mut unknown_recipients =
         Loss::new("the record of the recipients is lost, so a restriction may miss hubs that got TLP:RED parts");
 
-    let mut from = Some(ObjectUuid([0; 16]));
-    while let Some(start) = from.take() {
+    let mut next_page = Some(ObjectUuid([0; 16]));
+    while let Some(start) = next_page.take() {
         let records = catalog.store.catalog.records_from(&start, RECORDS_PER_READ)?;
 
+        // Records are sorted by UUID, so each chunk holds the copies of one object.
         for copies in records.chunk_by(|one, other| one.object.uuid == other.object.uuid) {
             let Some(uuid) = copies.first().map(|copy| copy.object.uuid) else { continue };
-            from = u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()));
+            next_page = next_uuid(&uuid);
             if copies.iter().all(|copy| copy.standing != ObjectStatus::Own) {
                 continue;
             }
 
             match catalog.current(&uuid)? {
                 CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.add(&uuid),
-                _ if has_unknown_recipients(catalog, copies)? => unknown.add(&uuid),
+                _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.add(&uuid),
                 CurrentVersion::Live(newest) if newest.header.is_none() && !is_complete_copy(catalog, &newest)? => {
                     partial.add(&uuid);
                 }
@@ -68,5 +70,12 @@ pub(super) fn warnings(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
             }
         }
     }
-    Ok([lost, partial, unknown].iter().filter_map(Loss::warning).collect())
+
+    Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::warning).collect())
+}
+
+/// The UUID that follows in byte order, or `None` after the last one.
+fn next_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {
+    let next = u128::from_be_bytes(uuid.0).checked_add(1)?;
+    Some(ObjectUuid(next.to_be_bytes()))
 }

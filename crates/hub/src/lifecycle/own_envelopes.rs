@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
+use cresset_protocol::log::leaf::Leaf;
 use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::{Store, StoreError};
 
@@ -41,27 +42,35 @@ pub fn note(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
 /// The result of the last pass, or an empty result if there is nothing to fetch.
 pub fn found(lifecycle: &LifecycleService) -> Result<Option<RecoveredEnvelopeCounts>, StoreError> {
     let is_over = range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
-    Ok(lifecycle.log.state.found.lock().or_else(|| is_over.then(RecoveredEnvelopeCounts::default)))
+    let last_result = *lifecycle.log.state.found.lock();
+    if last_result.is_none() && is_over {
+        return Ok(Some(RecoveredEnvelopeCounts::default()));
+    }
+    Ok(last_result)
 }
 
-/// Fetches while the node runs. Each hub is asked once per range, when it is connected.
+/// Fetches this hub's lost envelopes from peers while the node runs. Each hub is asked once for each pending range
+/// of leaves, when it is connected.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
-    let mut asked = BTreeSet::new();
+    let mut queried_hubs = BTreeSet::new();
     loop {
-        if tokio::time::timeout(LOOK_PERIOD, lifecycle.log.state.envelopes.notified()).await.is_ok() {
-            asked.clear();
+        let has_new_range = tokio::time::timeout(LOOK_PERIOD, lifecycle.log.state.envelopes.notified()).await.is_ok();
+        if has_new_range {
+            queried_hubs.clear();
         }
+
         let connected: BTreeSet<HubId> = lifecycle.network.peers().iter().map(|peer| peer.hub).collect();
-        if connected.is_subset(&asked) {
+        if connected.is_subset(&queried_hubs) {
             continue;
         }
+
         match range(&lifecycle.store) {
             Ok(Some((first, end))) if first < end => {
-                asked.extend(connected);
-                if let Err(error) = pass(&lifecycle, first..end, &asked).await {
+                queried_hubs.extend(connected);
+                if let Err(error) = pass(&lifecycle, first..end, &queried_hubs).await {
                     tracing::error!(%error, "cannot recover published objects from peers yet");
                     // Ask all hubs again: a gap in the leaves may be filled by then.
-                    asked.clear();
+                    queried_hubs.clear();
                 }
             }
             Ok(_) => {}
@@ -70,62 +79,90 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     }
 }
 
-/// One pass over a range. Missing envelopes are retried until every active hub has been asked.
+/// Tries once to recover the envelope of each of `leaves`, and stores which of them are left for the next attempt.
 async fn pass(
     lifecycle: &Arc<LifecycleService>,
     leaves: Range<u64>,
-    asked: &BTreeSet<HubId>,
+    queried_hubs: &BTreeSet<HubId>,
 ) -> Result<(), StoreError> {
-    let mut back = 0;
+    let mut recovered = 0;
     let mut missing = Vec::new();
-    let mut at = leaves.start;
-    while at < leaves.end {
-        let entries = lifecycle.store.logs.entries(&lifecycle.log.id, at..leaves.end.min(at + ENTRIES_PER_READ))?;
+    let mut position = leaves.start;
+    while position < leaves.end {
+        let entries =
+            lifecycle.store.logs.entries(&lifecycle.log.id, position..leaves.end.min(position + ENTRIES_PER_READ))?;
         if entries.is_empty() {
             break;
         }
-        for (index, entry) in (at..).map(LeafIndex).zip(&entries) {
-            let wire = entry.header.as_deref();
-            let header = wire
-                .and_then(|wire| EnvelopeHeader::from_wire(wire, &lifecycle.log.consortium, &lifecycle.log.id).ok());
-            let Some(header) = header else { continue };
-            if is_whole(lifecycle, index, &header)? {
-                back += 1;
+
+        for (index, entry) in (position..).map(LeafIndex).zip(&entries) {
+            let Some(wire) = entry.header.as_deref() else { continue };
+            let Ok(header) = EnvelopeHeader::from_wire(wire, &lifecycle.log.consortium, &lifecycle.log.id) else {
                 continue;
-            }
-            if !take_back(lifecycle, &header).await? {
+            };
+
+            if recover_envelope(lifecycle, index, entry.leaf, header).await? {
+                recovered += 1;
+            } else {
                 missing.push(index);
-                continue;
-            }
-            let body = ReceivedBody::Kept(header.digest(), header.terms().layout().body_bytes());
-            let arrival = ArrivalRoute::Stored;
-            let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf: entry.leaf, header, body, arrival };
-            match cresset_tasks::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
-                Err(error) if error.is_damaged_copy() => {
-                    tracing::warn!(%index, %error, "an envelope of this log is damaged here");
-                    missing.push(index);
-                }
-                Err(error) => {
-                    tracing::warn!(%index, %error, "cannot decrypt an envelope of this log");
-                    back += 1;
-                }
-                Ok(_) => back += 1,
             }
         }
-        at += entries.len() as u64;
+        position += entries.len() as u64;
     }
     cresset_tasks::block_in_place(|| rebuild_queue::push(&lifecycle.log, &lifecycle.log.id, leaves.clone()))?;
 
-    let others_may_have_it =
-        lifecycle.membership.snapshot().active().iter().any(|hub| hub.id != lifecycle.me && !asked.contains(&hub.id));
-    let next = missing.first().filter(|_| others_may_have_it).map_or(leaves.end, |index| index.0);
+    // Missing envelopes stay pending until every active hub has been asked.
+    let others_may_have_it = lifecycle
+        .membership
+        .snapshot()
+        .active()
+        .iter()
+        .any(|hub| hub.id != lifecycle.me && !queried_hubs.contains(&hub.id));
+    let next = match missing.first() {
+        Some(index) if others_may_have_it => index.0,
+        _ => leaves.end,
+    };
     // The range may have grown meanwhile.
     let end = range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
-    let found = RecoveredEnvelopeCounts { back, missing: missing.len() as u64 };
+
+    let found = RecoveredEnvelopeCounts { back: recovered, missing: missing.len() as u64 };
     tracing::info!(?found, "finished searching for the envelopes of recovered leaves");
     // Set before the range, so that a reader who sees an empty range finds the result.
     *lifecycle.log.state.found.lock() = Some(found);
     set_range(&lifecycle.store, next, end)
+}
+
+/// Fetches the envelope of one leaf if necessary, and stores its content. Returns whether the envelope is back.
+async fn recover_envelope(
+    lifecycle: &Arc<LifecycleService>,
+    index: LeafIndex,
+    leaf: Leaf,
+    header: EnvelopeHeader,
+) -> Result<bool, StoreError> {
+    if is_whole(lifecycle, index, &header)? {
+        return Ok(true);
+    }
+    if !take_back(lifecycle, &header).await? {
+        return Ok(false);
+    }
+
+    // The envelope is opened and stored by the same code as one from another hub.
+    let body = ReceivedBody::Kept(header.digest(), header.terms().layout().body_bytes());
+    let arrival = ArrivalRoute::Stored;
+    let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf, header, body, arrival };
+
+    match cresset_tasks::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
+        Ok(_) => Ok(true),
+        Err(error) if error.is_damaged_copy() => {
+            tracing::warn!(%index, %error, "an envelope of this log is damaged here");
+            Ok(false)
+        }
+        // Another copy would fail in the same way, so the search for it ends.
+        Err(error) => {
+            tracing::warn!(%index, %error, "cannot decrypt an envelope of this log");
+            Ok(true)
+        }
+    }
 }
 
 /// Whether a leaf's envelope, opening, and object or key are all stored.
@@ -137,6 +174,7 @@ fn is_whole(lifecycle: &LifecycleService, index: LeafIndex, header: &EnvelopeHea
         Some(_) if lifecycle.store.envelopes.holds_envelope(&digest)? => {}
         _ => return Ok(false),
     }
+
     let opening = lifecycle.store.logs.opening(&lifecycle.log.id, index)?;
     Ok(opening.is_some_and(|opening| ingest::is_held(&lifecycle.sync.ingest, index, header, &opening)))
 }
@@ -145,6 +183,7 @@ fn is_whole(lifecycle: &LifecycleService, index: LeafIndex, header: &EnvelopeHea
 async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
     if lifecycle.store.envelopes.holds_envelope(&digest)? {
+        // The body survived, but its row in the database may be lost.
         if lifecycle.store.envelopes.status(&digest)?.is_none()
             && let Some(body) = lifecycle.store.envelopes.envelope(&digest)?
         {
@@ -152,13 +191,15 @@ async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -
         }
         return Ok(true);
     }
+
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         match fetch_envelope(&lifecycle.sync, peer.hub, header).await {
             Ok(Some(body)) => {
-                return match cresset_tasks::block_in_place(|| {
-                    lifecycle.store.envelopes.take_back_envelope(&digest, body)
-                }) {
+                let stored =
+                    cresset_tasks::block_in_place(|| lifecycle.store.envelopes.take_back_envelope(&digest, body));
+                return match stored {
                     Ok(()) => Ok(true),
+                    // What was erased on purpose must not come back.
                     Err(StoreError::Erased) => Ok(false),
                     Err(error) => Err(error),
                 };
@@ -167,6 +208,7 @@ async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -
             Err(error) => tracing::debug!(hub = %peer.hub, %error, "cannot fetch an envelope"),
         }
     }
+
     Ok(false)
 }
 

@@ -1,13 +1,35 @@
-//! Pulls the local log back from peers after a restore, without a restart.
+//! The recovery path: pulls this hub's own log back from peers after a restore or a disk loss, without a restart
+//! (`protocol-spec/08-storage.md` section 8.5). A hub that signed on from an old copy of its log would fork it.
 //!
-//! The writer is paused and its unsigned leaves are queued again. The missing leaves are fetched in packages and verified against a
-//! tree head with both signatures. A new writer then asks the peers again, and the process repeats if the log has grown.
+//! [`run`] pauses the log writer and repeats `recover_log`, the entry function, until it succeeds. The writer then
+//! resumes and asks the peers again. After a disk loss, [`super::recover`] also fetches the private data behind the leaves.
+//!
+//! # Steps
+//! 1. Move the unsigned leaves from the log back into the queue.
+//! 2. Ask the connected peers for their newest tree head (signed size and root hash) of this log.
+//! 3. Check the newest head against the local leaves, and store it as the size to reach.
+//! 4. Fetch the missing leaves, and verify each package against a signed head.
+//! 5. Apply what the leaves record: erasures, completed publishes and the policy in force.
+//! 6. Schedule the search for the leaves' envelopes (the encrypted content).
+//!
+//! # Invariants
+//! - Nothing is signed while the log is incomplete.
+//! - Peers are not trusted: a head counts only with both of this hub's own signatures, and a leaf only under such a head.
+//! - The head is stored before its leaves, so that a crash or a silent peer cannot make a shorter log count as complete.
+//! - What the log records as erased is erased again before the writer resumes.
+//!
+//! # What is refused
+//! - If the whole log was lost: going on before a majority of hubs has answered, or if none has a copy.
+//! - A larger head that was signed while this node ran. A second node has the same keys, so this one stops signing until
+//!   an operator acts. Every other refusal is retried.
+//! - A head that does not extend the local leaves, and leaves that do not hash to the head: two histories exist.
+//! - Finishing while leaves are still missing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_network::{EntriesRequest, RequestError};
-use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
+use cresset_protocol::ids::{HubId, LeafIndex, TreeSize, UnixSeconds};
 use cresset_protocol::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::Entry;
@@ -44,12 +66,17 @@ pub fn is_wanted(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         lifecycle.log.state.behind.notified().await;
+
+        // Signing on from an incomplete log would fork it.
         cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
         if !recover(&lifecycle).await {
             return;
         }
+
         // Discard duplicate notifications. The new writer asks all peers again.
         let _ = tokio::time::timeout(Duration::ZERO, lifecycle.log.state.behind.notified()).await;
+
+        // A log for which a successor was requested must not grow, so its writer stays paused.
         match lifecycle.log.data_dir.awaits_next_generation() {
             Ok(false) => {}
             Ok(true) => {
@@ -61,6 +88,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
                 continue;
             }
         }
+
         match cresset_tasks::block_in_place(|| lifecycle.log.writer.resume()) {
             Ok(()) => lifecycle.log.state.set(LogStatus::Writer),
             Err(error) => {
@@ -75,8 +103,10 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
 /// Retries until the log is complete or has ended. False if another node signs it, which an operator must resolve.
 async fn recover(lifecycle: &Arc<LifecycleService>) -> bool {
     while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
-        match attempt(lifecycle).await {
+        match recover_log(lifecycle).await {
             Ok(()) => return true,
+
+            // No retry helps while two nodes hold the same keys.
             Err(PullError::SecondNode(size)) => {
                 tracing::error!(
                     size = size.0,
@@ -94,84 +124,151 @@ async fn recover(lifecycle: &Arc<LifecycleService>) -> bool {
                 progress(lifecycle, Some(error.to_string()));
             }
         }
+
         tokio::time::sleep(RETRY).await;
     }
     true
 }
 
-async fn attempt(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
-    let aside = cresset_tasks::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
-    if aside > 0 {
-        tracing::info!(leaves = aside, "requeued the unsigned leaves");
-    }
-    let first = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
-    erasures::rewind_cursors(&lifecycle.log, first)?;
-    let (answers, heads) = heads(lifecycle).await;
+/// Makes one attempt to complete this hub's own log from its peers' copies. The log writer must be paused.
+async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
+    // Peers may hold other, signed leaves at the positions of the unsigned ones.
+    let initial_size = requeue_unsigned_leaves(lifecycle)?;
+
+    // Without any local copy, only the peers can tell how long the log was.
+    let peers = fetch_peer_heads(lifecycle).await;
     if is_lost(lifecycle)? {
-        let needed = answers_needed(lifecycle.membership.snapshot().active().len());
-        match heads.first() {
-            _ if answers < needed => return Err(PullError::TooFewAnswers { answers, needed }),
-            None => return Err(PullError::Gone),
-            Some(_) => {}
-        }
+        require_quorum_and_copy(lifecycle, &peers)?;
     }
-    if let Some((_, newest)) = heads.first().filter(|(_, head)| head.checkpoint.size > known(lifecycle)) {
-        if newest.timestamp.0 > lifecycle.log.state.since().0.saturating_add(CLOCK_SKEW_S) {
-            return Err(PullError::SecondNode(newest.checkpoint.size));
-        }
-        let holders = heads.iter().filter(|(_, head)| head.checkpoint == newest.checkpoint).map(|(hub, _)| *hub);
-        if let Some(hub) = contradicted(lifecycle, holders, newest, known(lifecycle).min(first)).await? {
-            return Err(PullError::Diverged { hub, size: newest.checkpoint.size });
-        }
-        // Stored before use, so that no shorter log counts as complete later.
-        let head = lifecycle.sync.stored_head(&lifecycle.log.id, newest).ok_or(PullError::NobodyAhead)?;
-        cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
+
+    // The head is stored before its leaves, so that no shorter log counts as complete later.
+    if let Some(newest) = peers.newest()
+        && newest.checkpoint.size > known(lifecycle)
+    {
+        refuse_second_signer(lifecycle, newest)?;
+        refuse_diverged_history(lifecycle, &peers, newest, initial_size).await?;
+        store_head(lifecycle, newest)?;
     }
-    progress(lifecycle, None);
-    let mut fault = PullError::NobodyAhead;
-    for (hub, head) in heads {
-        match fetch(lifecycle, hub, &head).await {
-            Ok(()) if lifecycle.store.logs.log_size(&lifecycle.log.id)? >= known(lifecycle) => break,
-            Ok(()) => {}
-            Err(error) => fault = error,
-        }
-    }
-    if cresset_tasks::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
-        return Err(fault);
-    }
-    lifecycle.store.cursors.set_cursor(LOST, &[])?;
+
+    fetch_missing_leaves(lifecycle, peers).await?;
+    clear_lost_mark(&lifecycle.store)?;
+
+    // The restored database is older than these leaves, and has to catch up with what they record.
     cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log))?;
     let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
     cresset_tasks::block_in_place(|| policy::on_log_recovered(&lifecycle.publisher.policy))?;
-    let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
-    tracing::info!(from = first.0, to = held.0, ?settled, "recovered this hub's log from peers");
-    own_envelopes::want(lifecycle, first, held)?;
+
+    let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
+    own_envelopes::want(lifecycle, initial_size, recovered_size)?;
     Ok(())
 }
 
-/// The hub, if any, whose tree head does not extend the first `size` local leaves. A hub without a proof is skipped.
-async fn contradicted(
+/// Moves the unsigned leaves back into the queue, and returns the size of the log without them.
+fn requeue_unsigned_leaves(lifecycle: &LifecycleService) -> Result<TreeSize, StoreError> {
+    let requeued = cresset_tasks::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
+    if requeued > 0 {
+        tracing::info!(leaves = requeued, "requeued the unsigned leaves");
+    }
+
+    let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    erasures::rewind_cursors(&lifecycle.log, size)?;
+    Ok(size)
+}
+
+/// Fails unless enough hubs have answered, and at least one of them has a copy of the log.
+fn require_quorum_and_copy(lifecycle: &LifecycleService, peers: &PeerHeads) -> Result<(), PullError> {
+    let needed = answers_needed(lifecycle.membership.snapshot().active().len());
+    if peers.answers < needed {
+        return Err(PullError::TooFewAnswers { answers: peers.answers, needed });
+    }
+    if peers.heads.is_empty() {
+        return Err(PullError::Gone);
+    }
+    Ok(())
+}
+
+/// Fails if an unknown head was signed while this node ran, which only another node with the same keys can have done.
+fn refuse_second_signer(lifecycle: &LifecycleService, head: &SignedCheckpoint) -> Result<(), PullError> {
+    if head.timestamp.0 > lifecycle.log.state.since().0.saturating_add(CLOCK_SKEW_S) {
+        return Err(PullError::SecondNode(head.checkpoint.size));
+    }
+    Ok(())
+}
+
+/// Fails unless a peer that holds `newest` proves that it extends the local leaves. The first proof decides.
+async fn refuse_diverged_history(
     lifecycle: &Arc<LifecycleService>,
-    holders: impl Iterator<Item = HubId>,
-    head: &SignedCheckpoint,
-    size: TreeSize,
-) -> Result<Option<HubId>, PullError> {
-    let mut refused = PullError::NobodyAhead;
-    for hub in holders {
-        match common_prefix::agrees(lifecycle, hub, head, size).await {
-            Ok(agrees) => return Ok((!agrees).then_some(hub)),
-            Err(error) => refused = error.into(),
+    peers: &PeerHeads,
+    newest: &SignedCheckpoint,
+    local_size: TreeSize,
+) -> Result<(), PullError> {
+    let signed_size = known(lifecycle).min(local_size);
+
+    let mut last_error = PullError::NobodyAhead;
+    for (hub, head) in &peers.heads {
+        if head.checkpoint != newest.checkpoint {
+            continue;
+        }
+
+        match common_prefix::agrees(lifecycle, *hub, newest, signed_size).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => return Err(PullError::Diverged { hub: *hub, size: newest.checkpoint.size }),
+            Err(error) => last_error = error.into(),
         }
     }
-    Err(refused)
+    Err(last_error)
+}
+
+fn store_head(lifecycle: &LifecycleService, checkpoint: &SignedCheckpoint) -> Result<(), PullError> {
+    let head = lifecycle.sync.stored_head(&lifecycle.log.id, checkpoint).ok_or(PullError::NobodyAhead)?;
+    cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
+    Ok(())
+}
+
+/// Fetches from one peer after the other until the log reaches the stored head. Fails if it stays incomplete.
+async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHeads) -> Result<(), PullError> {
+    progress(lifecycle, None);
+
+    let mut last_error = PullError::NobodyAhead;
+    for (hub, head) in peers.heads {
+        match fetch(lifecycle, hub, &head).await {
+            Ok(()) if lifecycle.store.logs.log_size(&lifecycle.log.id)? >= known(lifecycle) => break,
+            Ok(()) => {}
+            Err(error) => last_error = error,
+        }
+    }
+
+    if cresset_tasks::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
+        return Err(last_error);
+    }
+    Ok(())
+}
+
+fn clear_lost_mark(store: &Store) -> Result<(), StoreError> {
+    store.cursors.set_cursor(LOST, &[])
 }
 
 fn is_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     Ok(lifecycle.store.cursors.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
 }
 
-/// How many connected peers answered, and their verified tree heads of this log, largest first.
-async fn heads(lifecycle: &Arc<LifecycleService>) -> (usize, Vec<(HubId, SignedCheckpoint)>) {
+/// What the connected peers hold of this hub's log.
+struct PeerHeads {
+    /// How many peers answered, with or without a head.
+    answers: usize,
+    /// Their verified tree heads, the newest first.
+    heads: Vec<(HubId, SignedCheckpoint)>,
+}
+
+impl PeerHeads {
+    fn newest(&self) -> Option<&SignedCheckpoint> {
+        self.heads.first().map(|(_, head)| head)
+    }
+}
+
+/// Asks every connected peer for its tree head of this log.
+async fn fetch_peer_heads(lifecycle: &Arc<LifecycleService>) -> PeerHeads {
     let mut answers = 0;
     let mut heads = Vec::new();
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
@@ -183,14 +280,17 @@ async fn heads(lifecycle: &Arc<LifecycleService>) -> (usize, Vec<(HubId, SignedC
             Err(error) => tracing::debug!(hub = %peer.hub, %error, "cannot get a peer's checkpoint of this log"),
         }
     }
+
     // Newest keys first: a tree head signed with old keys must not outrank them.
-    let since = |head: &SignedCheckpoint| {
-        let directory = lifecycle.membership.snapshot().directory.clone();
-        let periods = directory.log(&lifecycle.log.id)?.key_periods().iter();
-        periods.rev().find(|period| period.covers(head.timestamp)).map(|period| period.from)
-    };
-    heads.sort_by_key(|(_, head)| std::cmp::Reverse((since(head), head.checkpoint.size)));
-    (answers, heads)
+    heads.sort_by_key(|(_, head)| std::cmp::Reverse((key_period_start(lifecycle, head), head.checkpoint.size)));
+    PeerHeads { answers, heads }
+}
+
+/// When the keys that signed `head` came into use.
+fn key_period_start(lifecycle: &LifecycleService, head: &SignedCheckpoint) -> Option<UnixSeconds> {
+    let directory = lifecycle.membership.snapshot().directory.clone();
+    let periods = directory.log(&lifecycle.log.id)?.key_periods().iter();
+    periods.rev().find(|period| period.covers(head.timestamp)).map(|period| period.from)
 }
 
 /// Fetches the leaves that a peer has and this disk lacks.
@@ -200,17 +300,22 @@ async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheck
         if from >= head.checkpoint.size {
             return Ok(());
         }
+
         let to = LeafIndex(head.checkpoint.size.0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX)));
         let request = EntriesRequest { log: lifecycle.log.id, from: LeafIndex(from.0), to, head: head.checkpoint.size };
         let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
-        let given = async {
+
+        // One deadline covers the whole response, so that a slow peer cannot stall the recovery.
+        let download = async {
             while let Some(bytes) = packages.next().await? {
                 cresset_tasks::block_in_place(|| commit(lifecycle, hub, head, &bytes))?;
                 progress(lifecycle, None);
             }
             Ok::<_, PullError>(())
         };
-        tokio::time::timeout(REQUEST_TIMEOUT, given).await.unwrap_or(Err(PullError::Slow(hub)))?;
+        tokio::time::timeout(REQUEST_TIMEOUT, download).await.unwrap_or(Err(PullError::Slow(hub)))?;
+
+        // Without this check, a peer that sends empty responses would be asked for ever.
         if lifecycle.store.logs.log_size(&lifecycle.log.id)? == from {
             return Err(PullError::GaveNothing(hub));
         }
@@ -226,6 +331,7 @@ fn commit(lifecycle: &LifecycleService, hub: HubId, head: &SignedCheckpoint, byt
         Err(PackageError::Merkle(_)) => return Err(PullError::Diverged { hub, size: head.checkpoint.size }),
         verified => verified?,
     };
+
     let entries: Vec<Entry> = verified.entries.into_iter().map(|entry| entry.into_entry()).collect();
     lifecycle.store.logs.commit_mirror(&lifecycle.log.id, LeafIndex(frontier.size().0), &entries, None, &[])?;
     Ok(())

@@ -1,4 +1,6 @@
 //! After a disk loss, recovers the private data behind this hub's log commitments (openings) from backups kept by other hubs.
+//!
+//! The log itself comes back first, through [`super::pull`]. See `protocol-spec/08-storage.md` section 8.15.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -55,40 +57,25 @@ pub struct HubRecoveryReport {
     pub warnings: Vec<String>,
 }
 
-/// Waits until the log is back and can be signed, then recovers envelopes and openings. `say` receives progress
+/// Waits until the log is back and can be signed, then recovers envelopes and openings. `report_progress` receives progress
 /// messages.
 pub async fn run(
     lifecycle: &Arc<LifecycleService>,
-    recovery: &EncryptionKeyPair,
-    say: impl Fn(&str),
+    recovery_key: &EncryptionKeyPair,
+    report_progress: impl Fn(&str),
 ) -> Result<HubRecoveryReport, StoreError> {
-    let mut said = String::new();
-    while !lifecycle.log.writer.status().gate_open {
-        let words = status::signing(&lifecycle.log).to_string();
-        if words != said {
-            say(&words);
-            said = words;
-        }
-        tokio::time::sleep(LOOK_PERIOD).await;
-    }
-    say("the log is back; looking for published objects");
-    let envelopes = loop {
-        match own_envelopes::found(lifecycle)? {
-            Some(found) => break found,
-            None => tokio::time::sleep(LOOK_PERIOD).await,
-        }
-    };
-    // A version must not count as lost while its patch is being expanded.
-    while has_untried_patch(lifecycle)? {
-        tokio::time::sleep(LOOK_PERIOD).await;
-    }
+    wait_for_log(lifecycle, &report_progress).await;
 
-    say("looking for backups of private openings");
-    let openings = openings(lifecycle, recovery).await?;
+    report_progress("the log is back; looking for published objects");
+    let envelopes = wait_for_envelopes(lifecycle).await?;
 
-    say("rebuilding the records of what was published");
+    report_progress("looking for backups of private openings");
+    let openings = openings(lifecycle, recovery_key).await?;
+
+    report_progress("rebuilding the records of what was published");
     cresset_tasks::block_in_place(|| rebuild::everything(lifecycle))?;
 
+    // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
     let mut warnings = cresset_tasks::block_in_place(|| losses::warnings(&lifecycle.publisher.catalog))?;
     warnings.extend(lost_statements(lifecycle)?);
@@ -98,7 +85,37 @@ pub async fn run(
              policy before it"
         ));
     }
+
     Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
+}
+
+/// Waits until the log is back and may be signed, and reports each change of its status.
+async fn wait_for_log(lifecycle: &LifecycleService, report_progress: &impl Fn(&str)) {
+    let mut last_message = String::new();
+    while !lifecycle.log.writer.status().gate_open {
+        let message = status::signing(&lifecycle.log).to_string();
+        if message != last_message {
+            report_progress(&message);
+            last_message = message;
+        }
+        tokio::time::sleep(LOOK_PERIOD).await;
+    }
+}
+
+/// Waits for the result of the background search for this hub's envelopes.
+async fn wait_for_envelopes(lifecycle: &LifecycleService) -> Result<RecoveredEnvelopeCounts, StoreError> {
+    let counts = loop {
+        match own_envelopes::found(lifecycle)? {
+            Some(counts) => break counts,
+            None => tokio::time::sleep(LOOK_PERIOD).await,
+        }
+    };
+
+    // A version must not count as lost while its patch is being expanded.
+    while has_untried_patch(lifecycle)? {
+        tokio::time::sleep(LOOK_PERIOD).await;
+    }
+    Ok(counts)
 }
 
 fn has_untried_patch(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
@@ -113,6 +130,7 @@ fn lost_statements(lifecycle: &LifecycleService) -> Result<Option<String>, Store
 
     let mut slots = Vec::new();
     for_each_leaf(lifecycle, |index, leaf| {
+        // Only its opening shows that a private leaf is a time slot. The statements are in its audit part.
         if leaf.kind == LeafKind::Private
             && let Some(opening) = logs.opening(log, index)?
             && codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX).is_ok()
@@ -134,6 +152,7 @@ fn lost_statements(lifecycle: &LifecycleService) -> Result<Option<String>, Store
 }
 
 /// A PRIVATE leaf that may refer to a backup. Only the hubs that store the backup can tell.
+#[derive(Clone, Copy)]
 struct BackupCandidate {
     index: LeafIndex,
     leaf: Leaf,
@@ -143,35 +162,40 @@ struct BackupCandidate {
 /// Asks every connected hub for this log's backups, and stores the commitment openings that verify.
 async fn openings(
     lifecycle: &Arc<LifecycleService>,
-    recovery: &EncryptionKeyPair,
+    recovery_key: &EncryptionKeyPair,
 ) -> Result<RecoveredOpenings, StoreError> {
-    let mut found = RecoveredOpenings::default();
-    let mut candidates = candidates(lifecycle)?;
+    let mut report = RecoveredOpenings::default();
+
+    // Each hub is asked only for what the hubs before it could not supply.
+    let mut remaining = candidates(lifecycle)?;
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
-        let mut left = Vec::new();
-        while !candidates.is_empty() {
-            let rest = candidates.split_off(candidates.len().min(ENVELOPE_RANGES_PER_REQUEST_MAX));
-            let asked = std::mem::replace(&mut candidates, rest);
-            let kept = kept(lifecycle, peer.hub, &asked).await.unwrap_or_else(|error| {
+        let mut not_restored = Vec::new();
+        for batch in remaining.chunks(ENVELOPE_RANGES_PER_REQUEST_MAX) {
+            let availability = kept(lifecycle, peer.hub, batch).await.unwrap_or_else(|error| {
                 tracing::warn!(hub = %peer.hub, %error, "cannot find out which backups a hub stores");
-                vec![false; asked.len()]
+                vec![false; batch.len()]
             });
-            for (candidate, kept) in asked.into_iter().zip(kept) {
-                match kept {
-                    true if take(lifecycle, peer.hub, &candidate, recovery).await? => found.backups += 1,
-                    _ => left.push(candidate),
+
+            for (candidate, is_available) in batch.iter().zip(availability) {
+                if is_available && take(lifecycle, peer.hub, candidate, recovery_key).await? {
+                    report.backups += 1;
+                } else {
+                    not_restored.push(*candidate);
                 }
             }
         }
-        candidates = left;
+        remaining = not_restored;
     }
+
+    // The local journal may have openings that no backup has yet.
     cresset_tasks::block_in_place(|| opening_journal::import(&lifecycle.log))?;
 
     // A backup may hold what was erased after it was made.
     erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
     erasures::apply(&lifecycle.log)?;
-    account(lifecycle, &mut found)?;
-    Ok(found)
+
+    account(lifecycle, &mut report)?;
+    Ok(report)
 }
 
 fn candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, StoreError> {
@@ -196,24 +220,27 @@ async fn kept(
     Ok(answers.iter().map(Result::is_ok).collect())
 }
 
-/// Fetches one backup and stores the commitment openings that match their leaves.
+/// Fetches one backup from `hub`, decrypts it, and stores the commitment openings that match their leaves.
+///
+/// Returns false if this hub's copy is unusable, so that the caller can try another hub.
 async fn take(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     candidate: &BackupCandidate,
-    recovery: &EncryptionKeyPair,
+    recovery_key: &EncryptionKeyPair,
 ) -> Result<bool, StoreError> {
     let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
-    let mut kept = Vec::new();
-    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut kept).await {
+    let mut envelope = Vec::new();
+    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut envelope).await {
         tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
         return Ok(false);
     }
-    let Some((header, body)) = opening_backup::from_kept(&lifecycle.log, &candidate.header, &kept) else {
+    let Some((header, body)) = opening_backup::from_kept(&lifecycle.log, &candidate.header, &envelope) else {
         tracing::warn!(%hub, index = %candidate.index, "a hub sent data that is not the requested backup");
         return Ok(false);
     };
-    let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery);
+
+    let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery_key);
     let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
         Ok(opened) => opened,
         Err(error) => {
@@ -221,6 +248,7 @@ async fn take(
             return Ok(false);
         }
     };
+
     let backup = match Backup::from_payload(&payload) {
         Ok(backup) => backup,
         Err(error) => {
@@ -228,38 +256,46 @@ async fn take(
             return Ok(false);
         }
     };
-    let mut leaves = Vec::with_capacity(backup.leaves.len() + 1);
-    for leaf in backup.leaves {
-        let stands = lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index).map(|entry| entry.leaf);
-        match stands {
-            Ok(stands) if fits(lifecycle, &stands, &leaf) => leaves.push(leaf),
-            _ => tracing::warn!(index = %leaf.index, "a commitment opening in a backup does not match its log entry"),
-        }
-    }
+
+    let mut leaves = keep_matching_leaves(lifecycle, backup.leaves);
+    // The opening of the backup's own leaf is in the envelope, not in the payload.
     let audit = Backup::slot_audit(&payload, &opening);
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit });
     lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;
     Ok(true)
 }
 
-fn fits(lifecycle: &LifecycleService, stands: &Leaf, leaf: &BackedUpLeaf) -> bool {
-    let opening = leaf.opening.check(&lifecycle.log.consortium, &lifecycle.log.id, stands).is_ok();
-    opening && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
+/// Drops the backed-up openings that do not match the log.
+fn keep_matching_leaves(lifecycle: &LifecycleService, mut leaves: Vec<BackedUpLeaf>) -> Vec<BackedUpLeaf> {
+    leaves.retain(|leaf| match lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index) {
+        Ok(entry) if fits(lifecycle, &entry.leaf, leaf) => true,
+        _ => {
+            tracing::warn!(index = %leaf.index, "a commitment opening in a backup does not match its log entry");
+            false
+        }
+    });
+    leaves
+}
+
+fn fits(lifecycle: &LifecycleService, logged: &Leaf, leaf: &BackedUpLeaf) -> bool {
+    let is_opening_valid = leaf.opening.check(&lifecycle.log.consortium, &lifecycle.log.id, logged).is_ok();
+    is_opening_valid && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
 }
 
 /// Counts the recovered commitment openings and lists the missing ones.
-fn account(lifecycle: &LifecycleService, found: &mut RecoveredOpenings) -> Result<(), StoreError> {
+fn account(lifecycle: &LifecycleService, report: &mut RecoveredOpenings) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {
             return Ok(());
         }
-        found.private += 1;
+
+        report.private += 1;
         if lifecycle.store.logs.opening(&lifecycle.log.id, index)?.is_some() {
-            found.held += 1;
+            report.held += 1;
         } else {
-            match found.missing.last_mut() {
+            match report.missing.last_mut() {
                 Some((_, last)) if *last + 1 == index.0 => *last = index.0,
-                _ => found.missing.push((index.0, index.0)),
+                _ => report.missing.push((index.0, index.0)),
             }
         }
         Ok(())
@@ -268,18 +304,19 @@ fn account(lifecycle: &LifecycleService, found: &mut RecoveredOpenings) -> Resul
 
 fn for_each_leaf(
     lifecycle: &LifecycleService,
-    mut look: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
+    mut visit: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let mut at = 0;
+    let mut index = 0;
     let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-    while at < size {
-        let entries = lifecycle.store.logs.entries(&lifecycle.log.id, at..(at + ENTRIES_PER_READ).min(size))?;
+
+    while index < size {
+        let entries = lifecycle.store.logs.entries(&lifecycle.log.id, index..(index + ENTRIES_PER_READ).min(size))?;
         if entries.is_empty() {
             break;
         }
         for entry in entries {
-            look(LeafIndex(at), entry.leaf)?;
-            at += 1;
+            visit(LeafIndex(index), entry.leaf)?;
+            index += 1;
         }
     }
     Ok(())

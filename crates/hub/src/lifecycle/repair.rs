@@ -20,33 +20,42 @@ const PERIOD: Duration = Duration::from_secs(5);
 /// After this time the next hub is tried.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs until the node stops.
+/// Periodically retries a full disk and fills the gaps in stored logs, until the node stops.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
-    let filler =
-        GapFiller { store: &lifecycle.store, network: &lifecycle.network, consortium: lifecycle.log.consortium };
     let mut tick = tokio::time::interval(PERIOD);
     loop {
         tick.tick().await;
+
         if lifecycle.store.trouble() == Some(StorageProblem::Full) {
             match cresset_tasks::block_in_place(|| lifecycle.store.try_writing()) {
                 Ok(()) => tracing::info!("there is room on the disk again"),
                 Err(error) => tracing::error!(%error, "cannot write to the disk"),
             }
         }
+
         match cresset_tasks::block_in_place(|| lifecycle.store.logs.gaps()) {
             Ok(gaps) => {
                 for (log, range) in gaps {
-                    // The recovered leaves may include a WITHDRAW or ERASE.
-                    if filler.fill(log, range, FILL_TIMEOUT).await
-                        && log == lifecycle.log.id
-                        && let Err(error) = cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log))
-                    {
-                        tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
-                    }
+                    repair_gap(&lifecycle, log, range).await;
                 }
             }
             Err(error) => tracing::error!(%error, "cannot check the logs for gaps"),
         }
+    }
+}
+
+/// Fetches the leaves of one gap from peers.
+async fn repair_gap(lifecycle: &LifecycleService, log: LogId, range: Range<u64>) {
+    let filler =
+        GapFiller { store: &lifecycle.store, network: &lifecycle.network, consortium: lifecycle.log.consortium };
+    let is_filled = filler.fill(log, range, FILL_TIMEOUT).await;
+    if !is_filled || log != lifecycle.log.id {
+        return;
+    }
+
+    // The recovered leaves may include a WITHDRAW or ERASE.
+    if let Err(error) = cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log)) {
+        tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
     }
 }
 
@@ -57,6 +66,7 @@ pub async fn wait_for_disk_recovery(lifecycle: &LifecycleService, pause: Duratio
     while !refused() {
         tick.tick().await;
     }
+
     tokio::time::sleep(pause).await;
     loop {
         tick.tick().await;
@@ -94,27 +104,34 @@ impl GapFiller<'_> {
         false
     }
 
+    /// Fetches the damaged leaves of `gap` from one hub, and stores them.
     async fn fill_from(&self, hub: HubId, log: LogId, gap: Range<u64>) -> Result<(), RepairError> {
         // A gap covers a whole bundle, whose newest leaves may be intact here and not yet at any peer.
         let read = |index| self.store.logs.entry(&log, LeafIndex(index)).ok()?.check(&self.consortium, &log).ok();
         let intact: Vec<_> = cresset_tasks::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
         let range = gap.start..gap.end - intact.len() as u64;
+
         // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
         let request =
             EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
         let mut packages = self.network.fetch_entries(hub, request).await?;
+
         let mut entries: Vec<Entry> = Vec::new();
         while let Some(bytes) = packages.next().await? {
             let package = Package::decode(&bytes)?;
+
+            // Packages must follow each other without a hole, and stay within the range.
             let start = range.start + entries.len() as u64;
             let count = package.entries.len() as u64;
             if package.start.0 != start || count == 0 || count > range.end.saturating_sub(start) {
                 return Err(RepairError::OtherRange);
             }
+
             for entry in package.entries {
                 entries.push(entry.check(&self.consortium, &log)?.into_entry());
             }
         }
+
         entries.extend(intact.into_iter().rev().map(CheckedEntry::into_entry));
         Ok(cresset_tasks::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
     }

@@ -38,10 +38,10 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
 }
 
 enum RepublishError {
-    /// Permanent: a newer version was published, or the object is damaged.
-    ForGood(String),
-    /// Temporary: the roster, the policy, a key or the writer may allow it later. It was acknowledged, so it is kept.
-    ForNow(String),
+    /// A newer version was published, or the object is damaged.
+    Permanent(String),
+    /// The roster, the policy, a key or the writer may allow it later. It was acknowledged, so it is kept.
+    Temporary(String),
 }
 
 /// Tries each pending publish once, and returns how many are left.
@@ -49,13 +49,13 @@ fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
     let mut left = 0;
     for number in lifecycle.store.closed_publishes()? {
         let closed = lifecycle.store.closed_publish(number).map_err(|error| match error {
-            StoreError::Inconsistent { .. } => RepublishError::ForGood(error.to_string()),
-            error => RepublishError::ForNow(error.to_string()),
+            StoreError::Inconsistent { .. } => RepublishError::Permanent(error.to_string()),
+            error => RepublishError::Temporary(error.to_string()),
         });
         match closed.and_then(|closed| again(lifecycle, &closed)) {
             Ok(()) => {}
-            Err(RepublishError::ForGood(reason)) => tracing::error!(%reason, "giving up on republishing an object"),
-            Err(RepublishError::ForNow(reason)) => {
+            Err(RepublishError::Permanent(reason)) => tracing::error!(%reason, "giving up on republishing an object"),
+            Err(RepublishError::Temporary(reason)) => {
                 tracing::info!(%reason, "cannot republish an object yet");
                 left += 1;
                 continue;
@@ -66,50 +66,58 @@ fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
     Ok(left)
 }
 
+/// Plans a cut-off publish again with its original parameters, under the current roster and policy, and executes
+/// it.
 fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
-    let for_good = |error: &dyn std::error::Error| RepublishError::ForGood(error.to_string());
-    let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| for_good(&error))?;
-    let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| for_good(&error))?;
-    let order = PublishParameters::of(&asked, Overrides::of_record(&closed.audit.audit));
+    let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(permanent_error)?;
+    let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
+    let parameters = PublishParameters::of(&original, Overrides::of_record(&closed.audit.audit));
+
+    // An imported object carries its origin's proof, and is planned from the stored view as it is.
     if view.share().origin_proof.is_some() {
-        let foreign = ForeignView::of_stored(&lifecycle.publisher, &closed.object).map_err(|error| for_good(&error))?;
-        let plans = imported::plan_all(&lifecycle.publisher, vec![foreign], &order).map_err(refused)?;
-        return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &order);
+        let foreign = ForeignView::of_stored(&lifecycle.publisher, &closed.object).map_err(permanent_error)?;
+        let plans = imported::plan_all(&lifecycle.publisher, vec![foreign], &parameters).map_err(refused)?;
+        return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &parameters);
     }
-    let object = publish::stored::stored_object(&lifecycle.publisher, &view, &asked);
-    let mut object = object.ok_or_else(|| RepublishError::ForGood("the object is not complete".to_owned()))?;
-    let was_kept_at_home = asked.groups_of_recipients().is_empty();
+
+    let object = publish::stored::stored_object(&lifecycle.publisher, &view, &original);
+    let mut object = object.ok_or_else(|| RepublishError::Permanent("the object is not complete".to_owned()))?;
+    let was_kept_at_home = original.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy.current().label(&mut object);
+
     let parsed = ParsedObject { object, warnings: Vec::new() };
-    let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &order).map_err(refused)?;
+    let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(refused)?;
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
+
     // Reuse the original salt seed. Otherwise the root hash changes, and recipients see two contents for one version.
     for planned in &mut plans {
         planned.seed = view.seed().cloned();
         planned.keep_at_home = was_kept_at_home;
+
         // An approval is valid only if the same units go to the same hubs.
-        planned.plan.audit.approval = asked.approval.clone();
+        planned.plan.audit.approval = original.approval.clone();
         if planned.plan.audit.check_approval().is_err() {
             planned.plan.audit.approval = None;
         }
     }
-    execute(lifecycle, plans, &order)
+
+    execute(lifecycle, plans, &parameters)
 }
 
 fn execute(
     lifecycle: &LifecycleService,
     plans: Vec<PlannedPublish>,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<(), RepublishError> {
-    match publish::execute(&lifecycle.publisher, plans, order).into_iter().next() {
+    match publish::execute(&lifecycle.publisher, plans, parameters).into_iter().next() {
         Some(ExecutionOutcome::Published(published)) if is_kept(&published.answer) => Ok(()),
         Some(ExecutionOutcome::Published(_)) => {
-            Err(RepublishError::ForNow("the log does not accept entries at the moment".to_owned()))
+            Err(RepublishError::Temporary("the log does not accept entries at the moment".to_owned()))
         }
         Some(ExecutionOutcome::Refused(_, error)) => Err(refused(error)),
         Some(ExecutionOutcome::Unreleased(_)) | None => {
-            Err(RepublishError::ForNow("the current roster and policy allow no recipient".to_owned()))
+            Err(RepublishError::Temporary("the current roster and policy allow no recipient".to_owned()))
         }
     }
 }
@@ -121,7 +129,11 @@ fn refused(error: PublishError) -> RepublishError {
         | PublishError::Input(InputError { fault: InputErrorKind::Withdrawn | InputErrorKind::Stricter(_), .. })
         | PublishError::ForeignObject { .. }
         | PublishError::Imported { .. }
-        | PublishError::OtherContent { .. } => RepublishError::ForGood(error.to_string()),
-        error => RepublishError::ForNow(error.to_string()),
+        | PublishError::OtherContent { .. } => RepublishError::Permanent(error.to_string()),
+        error => RepublishError::Temporary(error.to_string()),
     }
+}
+
+fn permanent_error(error: impl ToString) -> RepublishError {
+    RepublishError::Permanent(error.to_string())
 }

@@ -39,30 +39,37 @@ pub async fn request(
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
-    let before = lifecycle.log.state.standing();
-    let signs = before == LogStatus::Writer && !lifecycle.log.writer.status().halted;
+    let previous_status = lifecycle.log.state.standing();
+    let was_signing = previous_status == LogStatus::Writer && !lifecycle.log.writer.status().halted;
+
     // Set first, so that nothing resumes the writer.
     lifecycle.log.state.set(LogStatus::Ending);
     cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
-    let made = make(lifecycle, keys, reason).await;
+    let result = make(lifecycle, keys, reason).await;
+
+    // If no request was stored, the log goes on as before.
     if !lifecycle.log.data_dir.awaits_next_generation()? {
-        lifecycle.log.state.set(before);
-        if signs {
+        lifecycle.log.state.set(previous_status);
+        if was_signing {
             cresset_tasks::block_in_place(|| lifecycle.log.writer.resume())?;
         }
     }
-    made
+    result
 }
 
+/// Generates the keys and the manifest of the next log generation, signs the request for it, and stores the
+/// manifest.
 async fn make(
     lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
+    // The old log ends at the last tree that no peer contradicts.
     let (size, root) = last_common(lifecycle).await?;
     let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
     let names = log_keys::names(&origin, 0)?;
     let new_keys = cresset_tasks::block_in_place(|| log_keys::make(keys, &names))?;
+
     let before = PreviousGeneration { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
     let manifest = Canonical::new(LogManifest {
         consortium: lifecycle.log.consortium,
@@ -72,6 +79,8 @@ async fn make(
         prologue: Some(before.clone()),
         created: lifecycle.log.now(),
     });
+
+    // The listed authentication key shows who asks, and the new log keys prove their possession.
     let message = SuccessionRequest::signing_bytes(manifest.bytes());
     let authentication = cresset_tasks::block_in_place(|| authentication_name(lifecycle, keys))?;
     let request = cresset_tasks::block_in_place(|| -> Result<SuccessionRequest, KeyStoreError> {
@@ -81,6 +90,7 @@ async fn make(
             log: log_keys::sign(keys, &names, &message)?,
         })
     })?;
+
     lifecycle.log.data_dir.add_next_manifest(&manifest)?;
     Ok(NextGeneration { request: request.to_bytes(), manifest, before })
 }
@@ -120,6 +130,7 @@ async fn last_common(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, Nod
     let signed = lifecycle.store.logs.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let mut size = lifecycle.store.logs.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
+
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         if let Ok(Some(head)) = gate::head_at(&lifecycle.sync, peer.hub).await {
             match common_prefix::common_with(lifecycle, peer.hub, &head, size).await {
@@ -132,6 +143,7 @@ async fn last_common(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, Nod
             }
         }
     }
+
     Ok((size, lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?.root()))
 }
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_crypto::{Verifier, encryption_key_id, hpke_open};
+use cresset_crypto::{EncryptionKeyPair, Verifier, encryption_key_id, hpke_open};
 use cresset_network::transport::{self, judge_certificate};
 use cresset_policy::PolicyBundle;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -60,6 +60,7 @@ impl WelcomeReport {
     pub fn new(data_dir: &DataDir, roster: &VerifiedRoster, now: UnixSeconds) -> Result<Self, EnrolError> {
         let me = data_dir.manifest()?.value().hub;
         let listed = &roster.hub(&me).ok_or(EnrolError::NotActive(roster.version()))?.recovery_key;
+
         let mut warnings: Vec<String> = roster.warnings(now).iter().map(ToString::to_string).collect();
         if data_dir.requested_recovery_key()?.is_some_and(|requested| requested != *listed) {
             warnings.push(
@@ -68,6 +69,7 @@ impl WelcomeReport {
                     .to_owned(),
             );
         }
+
         Ok(Self {
             consortium: roster.consortium().to_string(),
             roster_version: roster.version().0,
@@ -85,9 +87,10 @@ pub fn finish(
     keys: &dyn KeyStore,
     bundle: &[u8],
     now: UnixSeconds,
-    occasion: WelcomePurpose,
+    purpose: WelcomePurpose,
 ) -> Result<Arc<VerifiedRoster>, EnrolError> {
-    let (chain, certificates) = verify(data_dir, keys, bundle, now, occasion)?;
+    let (chain, certificates) = verify(data_dir, keys, bundle, now, purpose)?;
+
     data_dir.set_certificates(&certificates)?;
     if matches!(data_dir.chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
         data_dir.begin_first_contact()?;
@@ -100,19 +103,22 @@ pub fn finish(
 pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeReport, ServiceError> {
     let data_dir = &lifecycle.log.data_dir;
     let now = lifecycle.log.now();
-    let refused = |error: EnrolError| match error.hint() {
+    let to_service_error = |error: EnrolError| match error.hint() {
         Some(hint) => ServiceError::integrity(error).hint(hint),
         None => ServiceError::integrity(error),
     };
+
     let verified = verify(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
-    let (chain, certificates) = verified.map_err(refused)?;
+    let (chain, certificates) = verified.map_err(to_service_error)?;
+
     // No hub releases under a roster without its policy, and peers may be able to fetch that only from this hub.
     let policy_error = named_policy(bundle, &chain.effective())
         .and_then(|named| policy::import(&lifecycle.publisher.policy, &named).err());
     lifecycle.membership.accept(&chain.to_file().rosters, now).map_err(ServiceError::integrity)?;
     data_dir.set_certificates(&certificates)?;
     lifecycle.renewal.new_certificate.notify_one();
-    let mut report = WelcomeReport::new(data_dir, &chain.effective(), now).map_err(refused)?;
+
+    let mut report = WelcomeReport::new(data_dir, &chain.effective(), now).map_err(to_service_error)?;
     report.warnings.extend(policy_error.map(|error| format!("cannot import the consortium's policy: {error}")));
     Ok(report)
 }
@@ -125,42 +131,38 @@ fn named_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBundle> {
     bundles.find(|bundle| bundle.digest() == digest)
 }
 
-/// Returns the merged roster chain and the certificates, if they fit this hub's keys.
+/// Decrypts and verifies a welcome bundle, or the packet that contains it. Returns the merged roster chain and the
+/// certificates to install, if they fit this hub's keys. Nothing is stored.
 fn verify(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     bundle: &[u8],
     now: UnixSeconds,
-    occasion: WelcomePurpose,
+    purpose: WelcomePurpose,
 ) -> Result<(RosterChain, Vec<CertificateDer>), EnrolError> {
     let consortium = data_dir.consortium()?;
     let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
-    let packet = Packet::has_header(bundle)
-        .then(|| Packet::from_bytes(bundle))
-        .transpose()
-        .map_err(|_| EnrolError::DamagedPacket)?;
+
+    let packet = if Packet::has_header(bundle) {
+        Some(Packet::from_bytes(bundle).map_err(|_| EnrolError::DamagedPacket)?)
+    } else {
+        None
+    };
     let welcome = WelcomeBundle::from_bytes(match &packet {
         Some(packet) => packet.welcome(&me).ok_or(EnrolError::NotInPacket)?,
         None => bundle,
     })?;
-    if welcome.consortium != consortium {
-        return Err(EnrolError::OtherConsortium { expected: consortium, found: welcome.consortium });
-    }
-    if welcome.hub != me {
-        return Err(EnrolError::OtherHub { expected: me, found: welcome.hub });
-    }
-    let names = HubKeyNames::standard()?;
-    let pairs = data_dir.encryption_keys(keys, &names.wrapping)?;
-    let pair = pairs.iter().map(|(_, pair)| pair).find(|pair| encryption_key_id(pair.public()) == welcome.key);
-    let pair = pair.ok_or(EnrolError::NoSuchKey(welcome.key))?;
-    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &me, &welcome.key);
-    let mut content = WelcomeContent::from_bytes(&hpke_open(pair, &info, &[], &welcome.sealed)?)?;
+    check_addressee(&welcome, consortium, me)?;
+
+    let pairs = data_dir.encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
+    let mut content = decrypt_welcome(&welcome, &pairs)?;
     // The welcome bundles of a packet share one roster chain.
     if let Some(shared) = packet.as_ref().and_then(Packet::rosters) {
         content.rosters.rosters.extend(RosterFile::from_bytes(shared)?.rosters);
     }
 
+    // The roster in force must be unexpired and list this hub as active.
     let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
     let chain = join(data_dir, arrived, now)?;
     let roster = chain.effective();
@@ -169,17 +171,47 @@ fn verify(
     }
     let entry = roster.hub(&me).filter(|hub| hub.status == HubStatus::Active);
     let entry = entry.ok_or(EnrolError::NotActive(roster.version()))?;
+
+    // Every listed key must be ours. In a recovery the log may differ, since it may have ended meanwhile.
     let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
     let holdings = HeldKeyMaterial { keys, manifest: &manifest, encryption: &encryption };
-    let foreign = holdings.foreign(entry, now)?;
-    if let Some(what) = foreign.iter().find(|what| occasion == WelcomePurpose::Enrolment || **what != LOG) {
+    let mismatches = holdings.foreign(entry, now)?;
+    if let Some(what) = mismatches.iter().find(|what| purpose == WelcomePurpose::Enrolment || **what != LOG) {
         return Err(EnrolError::Mismatch(what));
     }
     check_certificates(&chain, entry, &content.certificates, now)?;
+
     // An old packet must not bring back an earlier certificate, which may be for a replaced key.
-    let newer = newer_certificates(data_dir, &content.certificates)
-        .filter(|installed| check_certificates(&chain, entry, installed, now).is_ok());
-    Ok((chain, newer.unwrap_or(content.certificates)))
+    if let Some(installed) = newer_certificates(data_dir, &content.certificates)
+        && check_certificates(&chain, entry, &installed, now).is_ok()
+    {
+        return Ok((chain, installed));
+    }
+    Ok((chain, content.certificates))
+}
+
+/// Refuses a welcome bundle that is meant for another consortium or hub.
+fn check_addressee(welcome: &WelcomeBundle, consortium: ConsortiumId, me: HubId) -> Result<(), EnrolError> {
+    if welcome.consortium != consortium {
+        return Err(EnrolError::OtherConsortium { expected: consortium, found: welcome.consortium });
+    }
+    if welcome.hub != me {
+        return Err(EnrolError::OtherHub { expected: me, found: welcome.hub });
+    }
+    Ok(())
+}
+
+/// Decrypts a welcome bundle that has passed [`check_addressee`], with the key that it names.
+fn decrypt_welcome(
+    welcome: &WelcomeBundle,
+    pairs: &[(KeyPeriod, EncryptionKeyPair)],
+) -> Result<WelcomeContent, EnrolError> {
+    let Some((_, pair)) = pairs.iter().find(|(_, pair)| encryption_key_id(pair.public()) == welcome.key) else {
+        return Err(EnrolError::NoSuchKey(welcome.key));
+    };
+
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &welcome.consortium, &welcome.hub, &welcome.key);
+    Ok(WelcomeContent::from_bytes(&hpke_open(pair, &info, &[], &welcome.sealed)?)?)
 }
 
 /// The installed certificate chain, if its leaf was issued after that of `offered`.
@@ -198,6 +230,7 @@ fn join(data_dir: &DataDir, arrived: RosterChain, now: UnixSeconds) -> Result<Ro
         Err(DataDirError::Missing { .. }) => return Ok(arrived),
         Err(error) => return Err(error.into()),
     };
+
     for roster in arrived.iter() {
         known.accept(roster.signed(), now, &Verifier)?;
     }
@@ -216,9 +249,11 @@ fn check_certificates(
         return Err(EnrolError::CertificateCount(certificates.len()));
     };
     let [leaf, issuing, root] = [leaf, issuing, root].map(der);
+
     if !transport::spki_digest(&leaf).is_ok_and(|key| entry.tls_keys.contains(&key)) {
         return Err(EnrolError::Mismatch("TLS key in the certificate"));
     }
+
     let membership = transport::Membership::of_chain(chain, &root)?;
     let (_keep, reader) = watch::channel(Arc::new(membership));
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.0));

@@ -24,7 +24,7 @@ use super::request::{EnrolmentParams, designation, make};
 use crate::config::HubConfig;
 use crate::policy;
 use crate::startup::fixture::TestHub;
-use crate::state::data_dir::DataDir;
+use crate::state::data_dir::{DataDir, DataDirError};
 
 const DOMAIN: &str = "at.hub.example";
 const ROLE: &str = "officer-1";
@@ -151,7 +151,10 @@ impl EnrolmentFixture {
         let error =
             finish(&self.data_dir, &self.keys, &self.welcome(bundle).to_bytes(), LATER, WelcomePurpose::Enrolment)
                 .unwrap_err();
-        assert!(self.data_dir.certificates().is_err(), "something was stored in spite of {error}");
+        assert!(
+            matches!(self.data_dir.certificates(), Err(DataDirError::Missing { .. })),
+            "something was stored in spite of {error}"
+        );
         error
     }
 }
@@ -268,7 +271,8 @@ fn a_hub_without_its_files_may_have_lost_the_keys_of_an_ended_log() {
     let scene = scene();
     let welcome = scene.welcome(scene.bundle()).to_bytes();
     scene.keys.destroy(&name("log-p384")).unwrap();
-    assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).is_err());
+    let enrolled = finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment);
+    assert!(matches!(enrolled, Err(EnrolError::Mismatch("log"))));
     assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Recovery).is_ok());
 }
 

@@ -53,9 +53,9 @@ pub fn read_or_create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
 
 /// Reads the whole file.
 pub fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
-    let at = |source| RecoveryError::Io { path: path.to_owned(), source };
+    let io_error = |source| RecoveryError::Io { path: path.to_owned(), source };
     let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX as usize));
-    fs::File::open(path).map_err(at)?.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(at)?;
+    fs::File::open(path).map_err(io_error)?.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(io_error)?;
     parse(&text).ok_or_else(|| RecoveryError::NoKey(path.to_owned()))
 }
 
@@ -66,36 +66,38 @@ pub fn complete(
     manifest: &Canonical<LogManifest>,
     software_keys: Option<&KeySnapshot>,
 ) -> Result<(), RecoveryError> {
-    let known = read(path)?;
+    let existing = read(path)?;
+
     let mut lines = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX as usize));
     for (period, pair) in encryption_keys {
-        if known.encryption_keys.iter().all(|(held, _)| held != period) {
+        if existing.encryption_keys.iter().all(|(held, _)| held != period) {
             let hex = Zeroizing::new(HEXLOWER.encode(&*pair.to_secret_bytes()));
             lines.push_str(&format!("{ENCRYPTION_KEY}{period}: {}\n", *hex));
         }
     }
-    if known.manifest.is_none() {
+
+    if existing.manifest.is_none() {
         lines.push_str(&format!("{MANIFEST}{}\n", HEXLOWER.encode(manifest.bytes())));
     }
-    if let Some(snapshot) = software_keys.filter(|_| known.software_keys.is_none()) {
+    if let Some(snapshot) = software_keys
+        && existing.software_keys.is_none()
+    {
         lines.push_str(&format!("{SOFTWARE_KEYS}{}\n", HEXLOWER.encode(&codec::encode(snapshot))));
     }
-    let at = |source| RecoveryError::Io { path: path.to_owned(), source };
-    let mut file = OpenOptions::new().append(true).open(path).map_err(at)?;
-    file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()).map_err(at)
+
+    let io_error = |source| RecoveryError::Io { path: path.to_owned(), source };
+    let mut file = OpenOptions::new().append(true).open(path).map_err(io_error)?;
+    file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)
 }
 
 fn parse(text: &str) -> Option<RecoveryFile> {
-    let pair = |hex: &str| {
-        let secret = Zeroizing::new(HEXLOWER.decode(hex.as_bytes()).ok()?);
-        EncryptionKeyPair::from_secret_bytes(&secret).ok()
-    };
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let recovery = pair(lines.next()?.strip_prefix(TITLE)?)?;
+    let recovery = parse_key_pair(lines.next()?.strip_prefix(TITLE)?)?;
     let mut file = RecoveryFile { pair: recovery, encryption_keys: Vec::new(), manifest: None, software_keys: None };
+
     for line in lines {
         if let Some((period, hex)) = line.strip_prefix(ENCRYPTION_KEY).and_then(|rest| rest.split_once(": ")) {
-            file.encryption_keys.push((KeyPeriod(period.parse().ok()?), pair(hex)?));
+            file.encryption_keys.push((KeyPeriod(period.parse().ok()?), parse_key_pair(hex)?));
         } else if let Some(hex) = line.strip_prefix(SOFTWARE_KEYS) {
             let snapshot = HEXLOWER.decode(hex.as_bytes()).ok()?;
             file.software_keys = Some(codec::decode(&snapshot, snapshot.len()).ok()?);
@@ -107,14 +109,20 @@ fn parse(text: &str) -> Option<RecoveryFile> {
     Some(file)
 }
 
+fn parse_key_pair(hex: &str) -> Option<EncryptionKeyPair> {
+    let secret = Zeroizing::new(HEXLOWER.decode(hex.as_bytes()).ok()?);
+    EncryptionKeyPair::from_secret_bytes(&secret).ok()
+}
+
 fn create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
-    let at = |source| RecoveryError::Io { path: path.to_owned(), source };
+    let io_error = |source| RecoveryError::Io { path: path.to_owned(), source };
     let pair = EncryptionKeyPair::generate()?;
     let hex = Zeroizing::new(HEXLOWER.encode(&*pair.to_secret_bytes()));
+
     let mut options = OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(path).map_err(at)?;
+    let mut file = options.write(true).create_new(true).mode(0o600).open(path).map_err(io_error)?;
     let line = Zeroizing::new(format!("{TITLE}{}\n", *hex));
-    file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(at)?;
+    file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)?;
     Ok(pair)
 }
 

@@ -42,12 +42,14 @@ pub struct EnrolmentParams {
 pub fn make(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
-    order: EnrolmentParams,
+    params: EnrolmentParams,
     now: UnixSeconds,
 ) -> Result<(EnrolmentRequest, CheckedEnrolment), EnrolError> {
     let consortium = data_dir.consortium()?;
-    let origin = Origin::new(&order.domain, FIRST_GENERATION)?;
+    let origin = Origin::new(&params.domain, FIRST_GENERATION)?;
     let names = HubKeyNames::standard()?;
+
+    // The manifest fixes the hub's id and its log keys, so a repeated request reuses the stored one.
     let manifest = match data_dir.manifest() {
         Ok(manifest) => manifest,
         Err(DataDirError::Missing { .. }) => {
@@ -60,27 +62,30 @@ pub fn make(
         }
         Err(error) => return Err(error.into()),
     };
-    check_manifest(&manifest, keys, &names, &order)?;
+    check_manifest(&manifest, keys, &names, &params)?;
+
     let log = manifest.value();
     let tls_key = p384(keys, &names.tls)?;
     let authentication_key = ml_dsa(keys, &names.authentication)?;
     let body = EnrolmentBody {
         consortium,
         hub: log.hub,
-        country: order.country,
-        jurisdiction: order.jurisdiction,
-        csr: certificate_request(keys, &names.tls, &order.domain)?,
-        domain: order.domain,
-        endpoints: order.endpoints,
+        country: params.country,
+        jurisdiction: params.jurisdiction,
+        csr: certificate_request(keys, &names.tls, &params.domain)?,
+        domain: params.domain,
+        endpoints: params.endpoints,
         created: now,
         tls_key,
         authentication_key,
         log_manifest: manifest.bytes().to_vec(),
         encryption_keys: encryption_keys(data_dir, keys, &names.wrapping, log.created)?,
-        recovery_key: order.recovery_key,
+        recovery_key: params.recovery_key,
         pq: keys.pq_custody(),
-        evidence: vec![order.designation],
+        evidence: vec![params.designation],
     };
+
+    // Each key signs the body, which proves to the officers that this hub holds it.
     let request = prove_possession(keys, &names, &body)?;
     let checked = request.check(&consortium, now, &Verifier)?;
     Ok((request, checked))
@@ -103,14 +108,16 @@ fn check_manifest(
     manifest: &Canonical<LogManifest>,
     keys: &dyn KeyStore,
     names: &HubKeyNames,
-    order: &EnrolmentParams,
+    params: &EnrolmentParams,
 ) -> Result<(), EnrolError> {
     let log = manifest.value();
-    if log.origin.domain() != order.domain {
-        return Err(EnrolError::OtherDomain { held: log.origin.domain().to_owned(), asked: order.domain.clone() });
+    if log.origin.domain() != params.domain {
+        return Err(EnrolError::OtherDomain { held: log.origin.domain().to_owned(), asked: params.domain.clone() });
     }
-    let held = keys.p384(&names.log_p384)? == log.keys.p384 && keys.ml_dsa_65(&names.log_ml_dsa)? == log.keys.ml_dsa_65;
-    if held { Ok(()) } else { Err(EnrolError::OtherLogKeys(log.origin.as_str().to_owned())) }
+
+    let has_log_keys =
+        keys.p384(&names.log_p384)? == log.keys.p384 && keys.ml_dsa_65(&names.log_ml_dsa)? == log.keys.ml_dsa_65;
+    if has_log_keys { Ok(()) } else { Err(EnrolError::OtherLogKeys(log.origin.as_str().to_owned())) }
 }
 
 /// The key pair of the first period, valid since the log was created.
@@ -121,6 +128,7 @@ fn encryption_keys(
     active_from: UnixSeconds,
 ) -> Result<Vec<EncryptionKeyEntry>, EnrolError> {
     ensure_wrapping_key(keys, wrapping)?;
+
     let held = data_dir.encryption_keys(keys, wrapping)?;
     let (period, pair) = match held.into_iter().next() {
         Some(first) => first,
@@ -140,6 +148,7 @@ mod tests {
     #[test]
     fn countries_are_two_letters() {
         assert_eq!(country("at").unwrap().as_str(), "AT");
-        assert!(country("AUT").is_err() && country("").is_err());
+        assert!(matches!(country("AUT"), Err(EnrolError::Argument { .. })));
+        assert!(matches!(country(""), Err(EnrolError::Argument { .. })));
     }
 }

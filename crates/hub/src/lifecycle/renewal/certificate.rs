@@ -23,11 +23,11 @@ const PEER_WAIT: Duration = Duration::from_secs(15);
 /// Watches the certificate files, the roster and the clock.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.changes();
-    let mut shown = PresentedCertificate::default();
+    let mut presented = PresentedCertificate::default();
     loop {
         changes.borrow_and_update();
-        cresset_tasks::block_in_place(|| shown.follow(&lifecycle));
-        let period = if shown.waiting_since.is_some() { PEER_LOOK_PERIOD } else { LOOK_PERIOD };
+        cresset_tasks::block_in_place(|| presented.follow(&lifecycle));
+        let period = if presented.waiting_since.is_some() { PEER_LOOK_PERIOD } else { LOOK_PERIOD };
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = lifecycle.renewal.new_certificate.notified() => {}
@@ -50,26 +50,33 @@ struct PresentedCertificate {
 impl PresentedCertificate {
     fn follow(&mut self, lifecycle: &LifecycleService) {
         let fault = self.take_up(lifecycle).err().map(|error| error.to_string());
-        if let Some(error) = fault.as_ref().filter(|_| fault != self.fault) {
+        if let Some(error) = &fault
+            && fault != self.fault
+        {
             tracing::warn!(error, "cannot use the certificate in the data directory");
         }
         self.fault = fault;
     }
 
+    /// Presents the stored certificate chain to peers, if it, the roster or the keys have changed.
     fn take_up(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
         let stored: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
         let chain = if self.waits_for_peers(lifecycle, &stored) { self.chain.clone() } else { stored };
+
         let roster = lifecycle.membership.snapshot().roster.digest();
         let seen = Some((roster, lifecycle.renewal.key_changes.load(Ordering::Relaxed)));
         if self.seen == seen && self.chain == chain {
             return Ok(());
         }
+
         judge(lifecycle, &chain)?;
         lifecycle.network.present(&identity(lifecycle.me, &lifecycle.keys, chain.clone())?)?;
         self.seen = seen;
+
         if self.chain != chain {
-            let until = chain.first().and_then(|leaf| CertificateValidity::read(leaf)).map_or(0, |life| life.until.0);
+            let until =
+                chain.first().and_then(|leaf| CertificateValidity::read(leaf)).map_or(0, |validity| validity.until.0);
             lifecycle.renewal.shown_until.store(until, Ordering::Relaxed);
             tracing::info!(until = time(until), "the certificate is in use");
             self.chain = chain;
@@ -87,19 +94,21 @@ impl PresentedCertificate {
             self.waiting_since = None;
             return false;
         }
+
         self.waiting_since.get_or_insert_with(Instant::now).elapsed() < PEER_WAIT
     }
 }
 
 /// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.
 pub fn expires(lifecycle: &LifecycleService) -> UnixSeconds {
-    let shown = lifecycle.renewal.shown_until.load(Ordering::Relaxed);
-    if shown != 0 {
-        return UnixSeconds(shown);
+    let presented_until = lifecycle.renewal.shown_until.load(Ordering::Relaxed);
+    if presented_until != 0 {
+        return UnixSeconds(presented_until);
     }
+
     let certificates = lifecycle.log.data_dir.certificates().ok();
-    let life = certificates.and_then(|certificates| CertificateValidity::read(certificates.chain.first()?));
-    life.map_or(UnixSeconds(0), |life| life.until)
+    let validity = certificates.and_then(|certificates| CertificateValidity::read(certificates.chain.first()?));
+    validity.map_or(UnixSeconds(0), |validity| validity.until)
 }
 
 /// Warnings about revoked certificates.

@@ -33,24 +33,34 @@ pub struct ConnectionKeys {
 }
 
 impl ConnectionKeys {
-    /// Compares key store, certificate and roster.
+    /// Selects the keys for new connections by comparing the key store with the certificate and the roster entry
+    /// `hub`.
     pub fn read(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Self, RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
         let leaf = certificates.chain.first().map(|leaf| CertificateDer::from(leaf.as_slice()));
         let certified = leaf.and_then(|leaf| spki_digest(&leaf).ok());
+
         let held = tls_keys(&*lifecycle.keys)?;
-        let is_certified = |(_, key): &&NamedPublicKey<P384PublicKey>| Some(p384_spki_digest(key)) == certified;
-        let is_listed = |(_, key): &&NamedPublicKey<P384PublicKey>| hub.tls_keys.contains(&p384_spki_digest(key));
-        let in_use = held.iter().find(is_certified);
-        let tls = in_use.filter(is_listed).or_else(|| held.iter().find(is_listed)).or(in_use);
+        let is_certified = |key: &P384PublicKey| Some(p384_spki_digest(key)) == certified;
+        let is_listed = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key));
+
+        // Peers accept only listed keys, so being listed matters more than being certified.
+        let tls = match held.iter().find(|(_, key)| is_certified(key)) {
+            Some(in_use) if is_listed(&in_use.1) => Some(in_use),
+            in_use => held.iter().find(|(_, key)| is_listed(key)).or(in_use),
+        };
         let tls = tls.cloned().ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
-        let since = |key: &P384PublicKey| tls_listed_since(lifecycle, key);
-        let follows = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key)) && since(key) > since(&tls.1);
-        let next_tls = held.iter().find(|(name, key)| *name != tls.0 && follows(key)).cloned();
+        let (tls_name, tls_key) = &tls;
+
+        // A key that was listed later is the successor, and waits for its certificate.
+        let is_newer = |key: &P384PublicKey| tls_listed_since(lifecycle, key) > tls_listed_since(lifecycle, tls_key);
+        let next_tls = held.iter().find(|(name, key)| name != tls_name && is_listed(key) && is_newer(key)).cloned();
+
         let authentication = authentication_keys(&*lifecycle.keys)?;
         let listed = authentication.into_iter().find(|(_, key)| *key == hub.authentication_key);
         let authentication = listed.ok_or(RenewalError::KeyMissing("the roster's authentication key"))?;
-        Ok(Self { is_certified: is_certified(&&tls), tls, next_tls, authentication })
+
+        Ok(Self { is_certified: is_certified(tls_key), tls, next_tls, authentication })
     }
 }
 
@@ -74,7 +84,10 @@ pub(crate) fn authentication_name(lifecycle: &LifecycleService, keys: &dyn KeySt
     let snapshot = lifecycle.membership.snapshot();
     let listed = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
     let held = authentication_keys(keys)?.into_iter().find(|(_, key)| Some(key) == listed);
-    held.map_or_else(|| Ok(HubKeyNames::standard()?.authentication), |(name, _)| Ok(name))
+    match held {
+        Some((name, _)) => Ok(name),
+        None => Ok(HubKeyNames::standard()?.authentication),
+    }
 }
 
 /// The identity that peers see, with the certified key.
@@ -88,39 +101,42 @@ pub fn identity(
     let held = tls_keys(&**keys)?.into_iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified);
     // If no key matches the certificate, use the default key name, so that the transport reports the error.
     let key = held.map_or(standard.tls, |(name, _)| name);
+
     let mut authentication: Vec<_> = authentication_keys(&**keys)?.into_iter().map(|(name, _)| name).collect();
     if authentication.is_empty() {
         authentication.push(standard.authentication);
     }
+
     let tls = TlsIdentity { chain, keys: keys.clone(), key };
     Ok(Identity { hub, tls, keys: keys.clone(), authentication_keys: authentication })
 }
 
 pub(super) fn next_tls_key(
     lifecycle: &LifecycleService,
-    now: &ConnectionKeys,
+    current: &ConnectionKeys,
 ) -> Result<NamedPublicKey<P384PublicKey>, KeyStoreError> {
-    if let Some(waiting) = &now.next_tls {
+    if let Some(waiting) = &current.next_tls {
         return Ok(waiting.clone());
     }
+
     let was_listed = |key: &P384PublicKey| tls_listed_since(lifecycle, key).is_some();
     let snapshot = lifecycle.membership.snapshot();
     let is_listed = |key: &P384PublicKey| snapshot.roster.hub_by_spki(&p384_spki_digest(key)).is_some();
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.tls;
-    let in_use = |(name, key): &NamedPublicKey<P384PublicKey>| *name == now.tls.0 || is_listed(key);
+    let in_use = |(name, key): &NamedPublicKey<P384PublicKey>| *name == current.tls.0 || is_listed(key);
     next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
 
 pub(super) fn next_authentication_key(
     lifecycle: &LifecycleService,
-    now: &ConnectionKeys,
+    current: &ConnectionKeys,
 ) -> Result<NamedPublicKey<MlDsa65PublicKey>, KeyStoreError> {
     let was_listed =
         |key: &MlDsa65PublicKey| lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_some();
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.authentication;
-    let in_use = |(name, _): &NamedPublicKey<MlDsa65PublicKey>| *name == now.authentication.0;
+    let in_use = |(name, _): &NamedPublicKey<MlDsa65PublicKey>| *name == current.authentication.0;
     next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
 }
 
@@ -136,6 +152,7 @@ fn next<K>(
     if let Some(waiting) = held.iter().position(|(_, key)| !was_listed(key)) {
         return Ok(held.swap_remove(waiting));
     }
+
     let free = places(standard)?.into_iter().find(|place| held.iter().all(|(name, _)| name != place));
     let name = match (free, held.iter().find(|key| !in_use(key))) {
         (Some(free), _) => free,
@@ -146,6 +163,7 @@ fn next<K>(
         // No name is free. Use the default one, so that key generation fails with a "name is taken" error.
         (None, None) => standard.clone(),
     };
+
     let key = generate(&name)?;
     Ok((name, key))
 }

@@ -114,9 +114,11 @@ impl DeskClient {
         let authority = format!("{}:{}", self.host, self.port);
         let request = Request::builder().method(method).uri(path).header(hyper::header::HOST, authority);
         let request = request.body(Full::new(Bytes::from(body))).map_err(|_| DeskError::Address)?;
+
         let stream =
             proxy::connect(self.proxy.as_ref(), &self.host, self.port).await.map_err(DeskError::Unreachable)?;
         let response = tokio::time::timeout(CALL_TIMEOUT, exchange(stream, request, bytes_max)).await;
+
         match response.map_err(|_| DeskError::Timeout)?.map_err(DeskError::Http)? {
             None => Err(DeskError::InvalidResponse),
             Some((StatusCode::OK, body)) => Ok(body.into()),

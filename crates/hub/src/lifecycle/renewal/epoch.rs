@@ -25,19 +25,26 @@ pub(super) fn record(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot
     if !lifecycle.log.writer.status().gate_open {
         return Ok(());
     }
+
     let Some((hub, log)) = snapshot.roster.log(&lifecycle.log.id) else { return Ok(()) };
     let now = lifecycle.log.now();
     let foreign = lifecycle.renewal.foreign();
+
     let in_use = (0u64..).zip(&log.keys).find(|(_, period)| period.covers(now));
-    if let Some((number, period)) = in_use.filter(|_| !foreign.contains(&listing::LOG)) {
+    if let Some((number, period)) = in_use
+        && !foreign.contains(&listing::LOG)
+    {
         note(lifecycle, snapshot, now, LOG_KEYS, number, Some(period.keys.clone()), None)?;
     }
-    if let Some(key) = hub.encryption_key_at(now).filter(|_| !foreign.contains(&listing::ENCRYPTION_KEY)) {
+    if let Some(key) = hub.encryption_key_at(now)
+        && !foreign.contains(&listing::ENCRYPTION_KEY)
+    {
         note(lifecycle, snapshot, now, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
     }
     Ok(())
 }
 
+/// Logs that the keys of period `number` are in use, unless the cursor `name` shows that this is logged already.
 fn note(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
@@ -47,10 +54,11 @@ fn note(
     log_keys: Option<LogKeys>,
     encryption_period: Option<KeyPeriod>,
 ) -> Result<(), RenewalError> {
-    let noted = mark(&lifecycle.log, name)?;
-    if noted >= number {
+    let last_logged = mark(&lifecycle.log, name)?;
+    if last_logged >= number {
         return Ok(());
     }
+
     let share = PublicShare::KeyEpoch(KeyEpochShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,
@@ -59,16 +67,19 @@ fn note(
         log_keys,
         encryption_period,
     });
+
     // Auditors compare the key with the leaf's time, and the next period may have begun since the key was chosen.
     let mut maker = lifecycle.log.maker(false);
     maker.time = at;
     let leaf = maker.public(&share, Binding([0; 32]))?;
+
     // The idempotency key prevents a duplicate leaf after a crash between leaf and mark.
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
-    match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
-        answer if is_kept(&answer) => {}
-        answer => return Err(RenewalError::NotWritten(format!("{answer:?}"))),
+    let outcome = lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent);
+    if !is_kept(&outcome) {
+        return Err(RenewalError::NotWritten(format!("{outcome:?}")));
     }
+
     tracing::info!(name, number, "new keys are in use");
     Ok(set_mark(&lifecycle.log, name, number)?)
 }

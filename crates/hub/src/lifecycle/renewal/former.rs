@@ -15,9 +15,12 @@ use crate::membership::MembershipSnapshot;
 
 /// Destroys replaced keys. Remembers the last roster under which none was left.
 #[derive(Default)]
-pub(super) struct ReplacedKeyCleaner(Option<RosterDigest>);
+pub(super) struct ReplacedKeyCleaner {
+    finished_roster: Option<RosterDigest>,
+}
 
 impl ReplacedKeyCleaner {
+    /// Destroys the TLS and authentication keys that a roster once listed for `hub`, and that are no longer needed.
     pub(super) fn advance(
         &mut self,
         lifecycle: &LifecycleService,
@@ -25,36 +28,46 @@ impl ReplacedKeyCleaner {
         hub: &HubEntry,
     ) -> Result<(), RenewalError> {
         let digest = snapshot.roster.digest();
-        if self.0 == Some(digest) || lifecycle.membership.has_roster_conflict() {
+        // The roster that resolves a conflict may list the old keys again.
+        if self.finished_roster == Some(digest) || lifecycle.membership.has_roster_conflict() {
             return Ok(());
         }
+
         let current = ConnectionKeys::read(lifecycle, hub)?;
         if !current.is_certified {
             return Ok(());
         }
-        let mut left = !hub.tls_keys.contains(&p384_spki_digest(&current.tls.1));
+
+        let (tls_name, tls_key) = &current.tls;
+        let mut has_keys_left = !hub.tls_keys.contains(&p384_spki_digest(tls_key));
+
+        // A key that was never listed belongs to a pending request, and stays.
         for (name, key) in tls_keys(&*lifecycle.keys)? {
             let key = p384_spki_digest(&key);
             let was_listed = || lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&key)).is_some();
-            if name != current.tls.0 && !hub.tls_keys.contains(&key) && was_listed() {
+            if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
                 lifecycle.keys.destroy(&name)?;
                 tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
             }
         }
+
         for (name, key) in authentication_keys(&*lifecycle.keys)? {
             let was_listed = || lifecycle.membership.listed_since(|hub| hub.authentication_key == key).is_some();
             if key == hub.authentication_key || !was_listed() {
                 continue;
             }
+
+            // A peer with an older roster still expects the old key.
             if is_known_everywhere(lifecycle, snapshot, hub) {
                 lifecycle.keys.destroy(&name)?;
                 lifecycle.renewal.note_key_change();
                 tracing::info!(key = name.as_str(), "the former authentication key is destroyed");
             } else {
-                left = true;
+                has_keys_left = true;
             }
         }
-        self.0 = (!left).then_some(digest);
+
+        self.finished_roster = if has_keys_left { None } else { Some(digest) };
         Ok(())
     }
 }

@@ -55,7 +55,12 @@ impl DeskSettings {
     /// As with other hubs' endpoints, the roster cannot make this hub dial into a network that it is not on.
     fn check_network(&self, listed: Option<&Endpoint>) -> Result<(), IssuerError> {
         let networks = &self.network.networks;
-        match listed.filter(|_| self.configured.is_none() && !networks.is_empty()) {
+
+        if self.configured.is_some() || networks.is_empty() {
+            return Ok(());
+        }
+
+        match listed {
             Some(desk) if !networks.contains(&desk.network) => Err(IssuerError::OtherNetwork(desk.network.clone())),
             _ => Ok(()),
         }
@@ -67,17 +72,22 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings
     let mut changes = lifecycle.membership.changes();
     let mut pause = PAUSE_MIN;
     let mut last_success = None::<UnixSeconds>;
+
     loop {
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
         let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active().len();
         let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
-        if last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period) {
-            last_success = probe(&lifecycle, &settings).await.then_some(now);
+        let is_due = last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period);
+        if is_due {
+            let succeeded = probe(&lifecycle, &settings).await;
+            last_success = if succeeded { Some(now) } else { None };
         }
         if last_success.is_some() {
             pause = PAUSE_MIN;
         }
+
+        // A change of membership makes the next call due at once. After a failure, the pause doubles.
         match tokio::time::timeout(pause, changes.changed()).await {
             Ok(Ok(())) => last_success = None,
             Ok(Err(_)) => return,
@@ -91,14 +101,21 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings
 async fn probe(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
     let roster = lifecycle.membership.snapshot().roster.clone();
     let listed = roster.extensions().desk();
-    let Some(address) = settings.address(listed).filter(|_| !lifecycle.log.leaving.is_ordered()) else {
-        *lifecycle.renewal.desk.lock() = None;
-        return true;
+    let address = match settings.address(listed) {
+        Some(address) if !lifecycle.log.leaving.is_ordered() => address,
+        // Renewal is manual, or the hub is leaving.
+        _ => {
+            *lifecycle.renewal.desk.lock() = None;
+            return true;
+        }
     };
+
     let outcome = match settings.check_network(listed) {
         Ok(()) => synchronise(lifecycle, &address, &settings.network).await,
         refused => refused,
     };
+
+    // Only changes are logged, because a failing call is repeated at least every minute.
     let error = outcome.err().map(|error| error.to_string());
     if lifecycle.renewal.desk().and_then(|before| before.error) != error {
         match &error {
@@ -106,13 +123,17 @@ async fn probe(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
             None => tracing::info!(desk = %address, "the issuing service works again"),
         }
     }
+
     let succeeded = error.is_none();
     *lifecycle.renewal.desk.lock() = Some(DeskProbe { address, error });
     succeeded
 }
 
-/// Rosters come first, because they decide which key and root count. The list comes last, because it is verified with the
-/// certificate's issuer. A step that fails does not keep the others from being tried.
+/// Exchanges rosters with the issuing service, renews the certificate if it is due, and fetches the revocation
+/// list.
+///
+/// Rosters come first, because they decide which key and root count. The list comes last, because it is verified
+/// with the certificate's issuer. All three are tried, and the first error is returned.
 async fn synchronise(
     lifecycle: &LifecycleService,
     address: &str,
@@ -120,50 +141,59 @@ async fn synchronise(
 ) -> Result<(), IssuerError> {
     let client = DeskClient::new(address, network)?;
     let mut status = client.status().await?;
-    let mut rosters = Ok(());
-    if let Some(first) = &status {
-        if first.consortium != lifecycle.log.consortium.to_string() {
+
+    let mut roster_result = Ok(());
+    if let Some(initial_status) = &status {
+        if initial_status.consortium != lifecycle.log.consortium.to_string() {
             return Err(IssuerError::OtherConsortium);
         }
-        if !has_same_rosters(lifecycle, first) {
-            rosters = exchange_rosters(lifecycle, &client, RosterVersion(first.roster_version)).await;
+        if !has_same_rosters(lifecycle, initial_status) {
+            roster_result = exchange_rosters(lifecycle, &client, RosterVersion(initial_status.roster_version)).await;
             status = client.status().await?;
         }
     }
+
     let issuer = status.as_ref().and_then(|status| status.issuing_certificate.as_deref());
-    let certificate = match status.as_ref().and_then(|status| status.problem.clone()) {
+    let certificate_result = match status.as_ref().and_then(|status| status.problem.clone()) {
         Some(problem) => Err(IssuerError::NotReady(problem)),
         None => renew(lifecycle, &client, issuer).await,
     };
-    let list = fetch_list(lifecycle, &client).await;
-    rosters.and(certificate).and(list)
+    let revocation_result = fetch_list(lifecycle, &client).await;
+
+    roster_result.and(certificate_result).and(revocation_result)
 }
 
 fn has_same_rosters(lifecycle: &LifecycleService, status: &DeskStatus) -> bool {
     let newest = lifecycle.membership.chain().newest();
-    let ours: BTreeSet<String> = newest.iter().map(|roster| roster.digest().to_string()).collect();
-    let theirs: BTreeSet<String> = status.roster_digests.iter().cloned().collect();
-    ours == theirs
+    let local: BTreeSet<String> = newest.iter().map(|roster| roster.digest().to_string()).collect();
+    let remote: BTreeSet<String> = status.roster_digests.iter().cloned().collect();
+    local == remote
 }
 
-/// Starts at the last version that both sides have, so that a conflict in that version reaches the other side too.
+/// Sends the issuing service the rosters that it lacks, and fetches those that this hub lacks.
+///
+/// Both start at the last version that both sides have, so that a conflict in that version reaches the other side
+/// too.
 async fn exchange_rosters(
     lifecycle: &LifecycleService,
     client: &DeskClient,
-    theirs: RosterVersion,
+    remote_version: RosterVersion,
 ) -> Result<(), IssuerError> {
     let membership = &lifecycle.membership;
-    let ours = membership.newest_version();
-    if ours >= theirs {
-        for portion in portions(membership.rosters_after(RosterVersion(theirs.0.saturating_sub(1)))) {
+    let local_version = membership.newest_version();
+
+    if local_version >= remote_version {
+        for portion in portions(membership.rosters_after(RosterVersion(remote_version.0.saturating_sub(1)))) {
             client.send_rosters(portion).await?;
         }
     }
-    if ours <= theirs {
+
+    if local_version <= remote_version {
         let request = block_in_place(|| request::proof_of_membership(lifecycle))?;
-        for version in (ours.0..=theirs.0).map(RosterVersion) {
+        for version in (local_version.0..=remote_version.0).map(RosterVersion) {
             let rosters = client.rosters(version, &request).await?;
             block_in_place(|| membership.accept(&rosters, lifecycle.log.now()))?;
+
             // Without progress, a forged status could keep this loop running.
             if membership.newest_version() < version {
                 return Err(DeskError::InvalidResponse.into());
@@ -197,16 +227,19 @@ fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<Conn
     let Some(hub) = snapshot.roster.hub(&lifecycle.me).filter(|hub| hub.status == HubStatus::Active) else {
         return Ok(None);
     };
+
     let keys = ConnectionKeys::read(lifecycle, hub)?;
     let chain = lifecycle.log.data_dir.certificates()?.chain;
-    let life = chain.first().and_then(|leaf| CertificateValidity::read(leaf));
+    let validity = chain.first().and_then(|leaf| CertificateValidity::read(leaf));
     let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
     // Look a day ahead, or the daily call could be up to a day late.
     let next_call = UnixSeconds(lifecycle.log.now().0.saturating_add(PROBE_SECONDS));
+
     let is_due = keys.next_tls.is_some()
         || !keys.is_certified
         || issuer.is_some_and(|issuer| own_issuer.as_deref() != Some(issuer))
-        || life.is_none_or(|life| life.is_renewal_due(next_call));
+        || validity.is_none_or(|validity| validity.is_renewal_due(next_call));
+
     if is_due && !lifecycle.renewal.foreign().is_empty() {
         return Err(IssuerError::ForeignKeys);
     }
@@ -216,17 +249,19 @@ fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<Conn
 /// Stores a new chain if peers will accept it, it is for the requested key, and it lasts as long as the current one. An attacker on
 /// the path could replay an old one.
 fn keep(lifecycle: &LifecycleService, certificates: &[CertificateDer], key: SpkiDigest) -> Result<(), IssuerError> {
-    let known = lifecycle.log.data_dir.certificates()?.chain;
+    let installed = lifecycle.log.data_dir.certificates()?.chain;
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
     let listed_root = lifecycle.membership.snapshot().roster.body().root_certificate;
-    let until = |der: &Vec<u8>| CertificateValidity::read(der).map(|life| life.until);
+
+    let expiry = |der: &Vec<u8>| CertificateValidity::read(der).map(|life| life.until);
     // On the day of its issue, the service sends the same leaf again, also with a new certificate of the issuing CA.
-    let has_newer_issuer = known.first().and_then(until) == until(&leaf.0)
-        && known.get(1).is_some_and(|before| *before != issuing.0 && until(before) <= until(&issuing.0));
-    let before = known.first().map(Vec::as_slice).filter(|_| !has_newer_issuer);
+    let has_newer_issuer = installed.first().and_then(expiry) == expiry(&leaf.0)
+        && installed.get(1).is_some_and(|before| *before != issuing.0 && expiry(before) <= expiry(&issuing.0));
+    let before = if has_newer_issuer { None } else { installed.first().map(Vec::as_slice) };
     if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !follows(&leaf.0, before, key) {
         return Err(IssuerError::Useless);
     }
+
     let chain = [leaf, issuing].map(|one| rustls::pki_types::CertificateDer::from(one.0.clone()));
     judge(lifecycle, &chain)?;
     lifecycle.log.data_dir.set_certificates(certificates)?;

@@ -50,21 +50,23 @@ impl HeldKeyMaterial<'_> {
         let log = self.manifest.value();
         let id = LogManifest::log_id(self.manifest);
         let Some(listed) = entry.logs.iter().find(|listed| listed.id == id) else { return Ok(false) };
-        let is_it =
+        let matches_manifest =
             listed.origin == log.origin.as_str() && listed.keys.first().is_some_and(|period| period.keys == log.keys);
+
         // A hub that lost its files may know an earlier log generation only, whose keys may be destroyed by now.
         if entry.current_log().is_some_and(|current| current.id != id) {
-            return Ok(is_it);
+            return Ok(matches_manifest);
         }
+
         let held = log_keys::held(self.keys, listed)?;
-        let mut to_come = listed.keys.iter().filter(|period| period.until.is_none_or(|until| now < until));
-        Ok(is_it && to_come.all(|period| held.iter().any(|held| held.period == *period)))
+        let mut unexpired = listed.keys.iter().filter(|period| period.until.is_none_or(|until| now < until));
+        Ok(matches_manifest && unexpired.all(|period| held.iter().any(|held| held.period == *period)))
     }
 
     fn holds_encryption_keys(&self, entry: &HubEntry, now: UnixSeconds) -> bool {
         let in_force = entry.encryption_key_at(now).map(|key| key.period);
-        let mut to_come = entry.encryption_keys.iter().filter(|key| Some(key.period) >= in_force);
-        to_come.all(|key| self.encryption.contains(&key.key))
+        let mut unexpired = entry.encryption_keys.iter().filter(|key| Some(key.period) >= in_force);
+        unexpired.all(|key| self.encryption.contains(&key.key))
     }
 }
 
@@ -74,21 +76,32 @@ pub(super) fn foreign_to_node(
     snapshot: &MembershipSnapshot,
 ) -> Result<Vec<&'static str>, RenewalError> {
     let entry = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
-    let next = entry.current_log().map(|log| lifecycle.log.data_dir.next_manifest(&log.id)).transpose()?.flatten();
-    let manifest = next.map_or_else(|| lifecycle.log.data_dir.manifest(), Ok)?;
+
+    // The roster may already list the next log generation that this hub requested.
+    let manifest = if let Some(log) = entry.current_log()
+        && let Some(next) = lifecycle.log.data_dir.next_manifest(&log.id)?
+    {
+        next
+    } else {
+        lifecycle.log.data_dir.manifest()?
+    };
+
     let held = lifecycle.membership.encryption_keys();
     let encryption: Vec<_> = held.values().map(|pair| pair.public().clone()).collect();
     let holdings = HeldKeyMaterial { keys: &*lifecycle.keys, manifest: &manifest, encryption: &encryption };
-    let mut foreign = holdings.foreign(entry, lifecycle.log.now())?;
-    let is_ours = entry.current_log().is_some_and(|log| log.id == LogManifest::log_id(&manifest));
-    if !is_ours && !foreign.contains(&LOG) {
-        foreign.push(LOG);
+    let mut mismatches = holdings.foreign(entry, lifecycle.log.now())?;
+
+    let is_own_log = entry.current_log().is_some_and(|log| log.id == LogManifest::log_id(&manifest));
+    if !is_own_log && !mismatches.contains(&LOG) {
+        mismatches.push(LOG);
     }
+
+    // The recovery key is offline, so it can only be compared with the one in the hub's first roster entry.
     let enrolled = lifecycle.membership.first_listing(&lifecycle.me);
     if enrolled.is_some_and(|first| first.recovery_key != entry.recovery_key) {
-        foreign.push("recovery key");
+        mismatches.push("recovery key");
     }
-    Ok(foreign)
+    Ok(mismatches)
 }
 
 /// Whether post-quantum keys are protected at least as the roster says. A hub that moved them to a token keeps its old

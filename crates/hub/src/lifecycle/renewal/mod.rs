@@ -30,32 +30,38 @@ pub use state::RenewalState;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
-/// Watches the roster and the clock.
+/// Rotates keys as the roster and the clock require: starts to use new keys, logs the change, and destroys the old
+/// ones.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.changes();
-    let mut retired = retire::ExpiredKeyCleaner::default();
-    let mut told_of = None;
+    let mut cleaner = retire::ExpiredKeyCleaner::default();
+    let mut applied_roster = None;
+
     loop {
         let snapshot = changes.borrow_and_update().clone();
         cresset_tasks::block_in_place(|| {
+            // Each roster is applied once. A failure is retried in the next round.
             let newest = Some(snapshot.roster.digest());
-            if told_of != newest {
+            if applied_roster != newest {
                 match tell(&lifecycle, &snapshot) {
-                    Ok(()) => told_of = newest,
+                    Ok(()) => applied_roster = newest,
                     Err(error) => tracing::warn!(%error, "the roster's keys cannot be compared with the token's"),
                 }
             }
+
             // A leaving hub has destroyed listed keys, and starts no new ones.
             if lifecycle.log.leaving.is_ordered() {
                 return;
             }
+
             if let Err(error) = epoch::record(&lifecycle, &snapshot) {
                 tracing::warn!(%error, "a change of keys is not logged yet");
             }
-            if let Err(error) = retired.advance(&lifecycle, &snapshot) {
+            if let Err(error) = cleaner.advance(&lifecycle, &snapshot) {
                 tracing::warn!(%error, "old keys cannot be destroyed yet");
             }
         });
+
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(LOOK_PERIOD) => {}
@@ -71,6 +77,7 @@ fn tell(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(
     if lifecycle.log.leaving.is_ordered() {
         return Ok(());
     }
+
     let foreign = listing::foreign_to_node(lifecycle, snapshot)?;
     if !foreign.is_empty() {
         tracing::error!(

@@ -122,22 +122,26 @@ pub(super) fn certificate_for(
 }
 
 /// Generates the keys and builds the request. Blocks on the HSM token.
-pub fn make(lifecycle: &LifecycleService, order: &RenewalOptions) -> Result<PreparedRenewal, RenewalError> {
-    let _alone = lifecycle.renewal.making.lock();
+pub fn make(lifecycle: &LifecycleService, options: &RenewalOptions) -> Result<PreparedRenewal, RenewalError> {
+    let _guard = lifecycle.renewal.making.lock();
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
     if !keeps(hub.pq, &*lifecycle.keys) {
         return Err(RenewalError::WeakerCustody);
     }
+
     let current = ConnectionKeys::read(lifecycle, hub)?;
-    let log = if order.log { next_log_keys(lifecycle, hub)? } else { None };
-    let encryption = if order.encryption { encryption_keys(lifecycle, hub, order.at_once)? } else { Vec::new() };
+    let log = if options.log { next_log_keys(lifecycle, hub)? } else { None };
+    let encryption = if options.encryption { encryption_keys(lifecycle, hub, options.at_once)? } else { Vec::new() };
     // A key that waits for its certificate stays listed, whatever else is asked for.
-    let next_tls = if order.tls { Some(next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
-    let next_authentication = order.authentication.then(|| next_authentication_key(lifecycle, &current)).transpose()?;
+    let next_tls = if options.tls { Some(next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
+    let next_authentication =
+        if options.authentication { Some(next_authentication_key(lifecycle, &current)?) } else { None };
     lifecycle.renewal.note_key_change();
-    let entry = |(key, pair): &(EncryptionKeyEntry, Arc<EncryptionKeyPair>)| (key.period, pair.clone());
-    let pairs: Vec<_> = encryption.iter().map(entry).collect();
+
+    let pairs: Vec<_> = encryption.iter().map(|(entry, pair)| (entry.period, pair.clone())).collect();
+
+    // The current keys sign to authenticate the request, and the new ones to prove possession.
     let signers = RenewalSigningKeys {
         tls: &current.tls,
         authentication: &current.authentication.0,
@@ -148,25 +152,36 @@ pub fn make(lifecycle: &LifecycleService, order: &RenewalOptions) -> Result<Prep
     let entries = encryption.into_iter().map(|(key, _)| key).collect();
     let now = lifecycle.log.now();
     let request = sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
-    let software_keys = lifecycle.log.data_dir.software_keys().snapshot(lifecycle.log.now())?;
-    let supplement = if pairs.is_empty() && software_keys.is_none() {
-        None
-    } else {
-        let keys = pairs.iter().map(|(period, pair)| (*period, &**pair));
-        let sealed = RecoverySupplement::seal(lifecycle.log.consortium, lifecycle.me, &hub.recovery_key, keys)?;
-        Some(RecoverySupplement { software_keys, ..sealed }.to_bytes())
-    };
+    let supplement = seal_supplement(lifecycle, hub, &pairs)?;
+
     Ok(PreparedRenewal {
         digest: request.digest(),
         request: request.to_bytes(),
         log_keys: log.is_some(),
-        tls_key: order.tls,
-        authentication_key: order.authentication,
+        tls_key: options.tls,
+        authentication_key: options.authentication,
         periods: pairs.into_iter().map(|(period, _)| period).collect(),
         supplement,
     })
 }
 
+/// Packs the new keys that would be lost with the disk into a supplement to the recovery file, if there are any.
+fn seal_supplement(
+    lifecycle: &LifecycleService,
+    hub: &HubEntry,
+    pairs: &[(KeyPeriod, Arc<EncryptionKeyPair>)],
+) -> Result<Option<Vec<u8>>, RenewalError> {
+    let software_keys = lifecycle.log.data_dir.software_keys().snapshot(lifecycle.log.now())?;
+    if pairs.is_empty() && software_keys.is_none() {
+        return Ok(None);
+    }
+
+    let keys = pairs.iter().map(|(period, pair)| (*period, &**pair));
+    let sealed = RecoverySupplement::seal(lifecycle.log.consortium, lifecycle.me, &hub.recovery_key, keys)?;
+    Ok(Some(RecoverySupplement { software_keys, ..sealed }.to_bytes()))
+}
+
+/// Builds a renewal request and signs it with each of `signers`, which proves that this hub holds those keys.
 fn sign(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
@@ -186,14 +201,27 @@ fn sign(
         next_tls_key: next_tls.map(|(_, key)| key.clone()),
         next_authentication_key: next_authentication.map(|(_, key)| key.clone()),
     };
+
     let message = body.signing_bytes();
-    Ok(body.with_possession(RenewalPossession {
+    let mut possession = RenewalPossession {
         tls: keys.sign_p384(&tls.0, &message)?,
         authentication: keys.sign_ml_dsa_65(authentication, &message)?,
-        log: log.map(|(_, names)| log_keys::sign(keys, names, &message)).transpose()?,
-        next_tls: next_tls.map(|(name, _)| keys.sign_p384(name, &message)).transpose()?,
-        next_authentication: next_authentication.map(|(name, _)| keys.sign_ml_dsa_65(name, &message)).transpose()?,
-    }))
+        log: None,
+        next_tls: None,
+        next_authentication: None,
+    };
+
+    if let Some((_, names)) = log {
+        possession.log = Some(log_keys::sign(keys, names, &message)?);
+    }
+    if let Some((name, _)) = next_tls {
+        possession.next_tls = Some(keys.sign_p384(name, &message)?);
+    }
+    if let Some((name, _)) = next_authentication {
+        possession.next_authentication = Some(keys.sign_ml_dsa_65(name, &message)?);
+    }
+
+    Ok(body.with_possession(possession))
 }
 
 /// The next log key pair; `None` once the log has ended.
@@ -201,10 +229,13 @@ fn next_log_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
 ) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
-    let log = hub.current_log().filter(|log| log.keys.last().is_some_and(|period| period.until.is_none()));
-    let Some((log, origin)) = log.and_then(|log| Some((log, Origin::parse(&log.origin).ok()?))) else {
+    let Some(log) = hub.current_log() else { return Ok(None) };
+    let is_open = log.keys.last().is_some_and(|period| period.until.is_none());
+    if !is_open {
         return Ok(None);
-    };
+    }
+
+    let Ok(origin) = Origin::parse(&log.origin) else { return Ok(None) };
     let names = log_keys::names(&origin, log.keys.len())?;
     let keys = log_keys::make(&*lifecycle.keys, &names)?;
     Ok(Some((NextLogKeys { log: log.id, keys }, names)))
@@ -218,6 +249,7 @@ fn encryption_keys(
 ) -> Result<Vec<(EncryptionKeyEntry, Arc<EncryptionKeyPair>)>, RenewalError> {
     let Some(last) = hub.encryption_keys.last() else { return Ok(Vec::new()) };
     let held = lifecycle.membership.encryption_keys();
+
     let mut keys = Vec::new();
     for (period, active_from) in periods_after(last.period, last.active_from, lifecycle.log.now(), at_once) {
         let pair = match held.get(&period) {
@@ -230,6 +262,7 @@ fn encryption_keys(
         };
         keys.push((EncryptionKeyEntry { period, active_from, key: pair.public().clone() }, pair));
     }
+
     lifecycle.membership.add_encryption_keys(keys.iter().map(|(key, pair)| (key.period, pair.clone())));
     Ok(keys)
 }

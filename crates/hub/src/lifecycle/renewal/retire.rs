@@ -39,17 +39,21 @@ impl ExpiredKeyCleaner {
         self.connection_keys.advance(lifecycle, snapshot, hub)
     }
 
+    /// Destroys the signing keys of every log key period that ended before the newest checkpoint was signed.
     fn log_keys(
         &mut self,
         lifecycle: &LifecycleService,
         snapshot: &MembershipSnapshot,
         hub: &HubEntry,
     ) -> Result<(), RenewalError> {
-        let newest = lifecycle.store.logs.head(&lifecycle.log.id)?;
+        let Some(newest) = lifecycle.store.logs.head(&lifecycle.log.id)? else { return Ok(()) };
+        let Some(listed_log) = snapshot.directory.log(&lifecycle.log.id) else { return Ok(()) };
+
         // Check which keys signed the newest checkpoint: a hub that learns of a rotation late is still using the old ones.
-        let known = snapshot.directory.log(&lifecycle.log.id);
-        let in_time = newest.filter(|head| known.is_some_and(|known| known.parse_note(&head.note).is_ok()));
-        let Some(newest) = in_time else { return Ok(()) };
+        if listed_log.parse_note(&newest.note).is_err() {
+            return Ok(());
+        }
+
         for log in &hub.logs {
             let Ok(origin) = Origin::parse(&log.origin) else { continue };
             for (number, period) in log.keys.iter().enumerate() {
@@ -62,6 +66,7 @@ impl ExpiredKeyCleaner {
                 }
             }
         }
+
         Ok(())
     }
 }
@@ -75,13 +80,14 @@ fn encryption_keys(
     if held.keys().all(|period| !is_succeeded(hub, *period, lifecycle.log.now())) {
         return Ok(());
     }
-    let everywhere = followed_until(lifecycle, snapshot)?;
-    for period in held.into_keys().filter(|period| is_succeeded(hub, *period, everywhere)) {
+
+    let replicated_time = followed_until(lifecycle, snapshot)?;
+    for period in held.into_keys().filter(|period| is_succeeded(hub, *period, replicated_time)) {
         // Grants and deliveries encrypted to this key may still be in transit.
         let name = format!("{FOLLOWED}/{period}");
         match lifecycle.store.cursors.number(&name)? {
-            None => lifecycle.store.cursors.set_cursor(&name, &everywhere.0.to_be_bytes())?,
-            Some(since) if everywhere.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
+            None => lifecycle.store.cursors.set_cursor(&name, &replicated_time.0.to_be_bytes())?,
+            Some(since) if replicated_time.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
             Some(_) => destroy(lifecycle, snapshot, period)?,
         }
     }
@@ -107,6 +113,7 @@ fn followed_until(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -
             Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
             head => head?,
         };
+
         let size = lifecycle.store.logs.log_size(id)?;
         let followed = head.filter(|head| size >= head.head.size).map_or(UnixSeconds(0), |head| head.timestamp);
         until = Some(until.map_or(followed, |until: UnixSeconds| until.min(followed)));

@@ -96,8 +96,8 @@ mod tests {
             keys.iter().map(|(period, pair)| (*period, pair.public().clone())).collect::<Vec<_>>()
         };
         assert!(public(&opened) == public(&keys));
-        assert!(read.open(&keys[0].1).is_err());
+        assert!(matches!(read.open(&keys[0].1), Err(HpkeError::Open)));
         let stolen = RecoverySupplement { hub: HubId([3; 16]), ..read };
-        assert!(stolen.open(&recovery).is_err());
+        assert!(matches!(stolen.open(&recovery), Err(HpkeError::Open)));
     }
 }
