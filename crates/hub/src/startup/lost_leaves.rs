@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_secs(40);
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// Returns when the log `own` has no gap, or after [`WAIT_MAX`].
+/// Fetches from peers the leaves that are missing in `own_log`. Returns when it has no gap, or after [`WAIT_MAX`].
 ///
 /// # Errors
 /// [`StoreError::Gap`] if the policy in force is still unknown then: readers must not be served without it.
@@ -27,27 +27,32 @@ pub(super) async fn fetch(
     network: &NetworkHandle,
     membership: &Membership,
     clock: &Clock,
-    own: LogId,
+    own_log: LogId,
 ) -> Result<(), StoreError> {
     let filler = GapFiller { store, network, consortium: membership.snapshot().consortium() };
     let deadline = Instant::now() + WAIT_MAX;
+
     loop {
         let mut is_complete = true;
         // The newest leaves first, because the start mostly reads those.
         for (log, range) in store.logs.gaps()?.into_iter().rev() {
-            if log == own {
+            if log == own_log {
                 is_complete &= Instant::now() < deadline && filler.fill(log, range, PEER_TIMEOUT).await;
             }
         }
         if is_complete {
             return Ok(());
         }
+
         if Instant::now() >= deadline {
             tracing::warn!(
                 "no peer has sent the damaged leaves of this hub's log; check the connections, or restore a backup"
             );
-            return history::changes(store, &own).map(drop);
+            // The hub can start with gaps, as long as the history of its policy is readable.
+            history::changes(store, &own_log)?;
+            return Ok(());
         }
+
         // A peer with a newer roster sends no leaves until this hub has that roster too.
         for peer in network.peers() {
             if peer.limited && Instant::now() < deadline {

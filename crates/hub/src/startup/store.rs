@@ -14,7 +14,8 @@ use crate::config::HubConfig;
 use crate::state::backend::StorageBackend;
 use crate::state::data_dir::wrapping_key;
 
-/// The store with its data keys. A writer creates what is missing.
+/// Opens the store on `backend` and attaches its data keys. Unless the store is a read-only replica, what is
+/// missing is created.
 pub(super) fn open(
     config: &HubConfig,
     backend: &StorageBackend,
@@ -25,6 +26,7 @@ pub(super) fn open(
     let path = config.database_dir();
     let key_dir = config.erase_dir();
     let wrapping = wrapping_key()?;
+
     let store = match backend {
         StorageBackend::Embedded => Store::create(&path, &StoreOptions::default())?,
         StorageBackend::Writer(lease) => Store::create_postgres(lease, &path)?,
@@ -34,13 +36,18 @@ pub(super) fn open(
             return Ok(Arc::new(store));
         }
     };
+
+    // Binding fails for a database that belongs to another hub.
     let log = LogManifest::log_id(manifest);
     store.bind(&StoreIdentity { consortium, hub: manifest.value().hub, log })?;
     store.logs.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
+
+    // While the hub moves to another token, the data keys may still be wrapped by the former one.
     if config.former_keys.is_some() {
         store.rewrap_data_keys(&key_dir, keys, &wrapping)?;
     }
     store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
+
     let baseline = PolicyBundle::baseline();
     store.policies.put_policy(&baseline.digest(), &baseline.to_bytes())?;
     Ok(Arc::new(store))

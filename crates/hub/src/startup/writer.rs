@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cresset_crypto::RandomnessError;
 use cresset_network::transport::Clock;
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::domain;
@@ -27,6 +26,7 @@ use crate::log::status::LogStatus;
 use crate::membership::Membership;
 use crate::policy;
 
+/// Builds the writer of this hub's log with the keys that the roster lists for it. It stays paused until [`start`].
 #[allow(clippy::too_many_arguments, reason = "one call, at start")]
 pub(super) fn prepare(
     config: &HubConfig,
@@ -38,10 +38,14 @@ pub(super) fn prepare(
     events: mpsc::Sender<WriterEvent>,
 ) -> Result<LogWriter, StartError> {
     let snapshot = membership.snapshot();
+
     // A hub that has left has no current keys, but must still start to serve its log and its auditor.
-    let is_over = store.logs.is_closed(&log)?;
-    let listed = snapshot.roster.log(&log).map(|(_, log)| log).filter(|log| is_over || log.keys_at(clock()).is_some());
-    let listed = listed.ok_or(StartError::LogNotListed)?;
+    let is_closed = store.logs.is_closed(&log)?;
+    let listed = match snapshot.roster.log(&log) {
+        Some((_, listed)) if is_closed || listed.keys_at(clock()).is_some() => listed,
+        _ => return Err(StartError::LogNotListed),
+    };
+
     let origin = Origin::parse(&listed.origin).map_err(|_| StartError::LogNotListed)?;
     let writer_config = LogWriterConfig {
         log,
@@ -56,6 +60,7 @@ pub(super) fn prepare(
         fence_dir: config.fence_dir(),
         clock,
     };
+
     let forward = Box::new(move |event| {
         // The announcer only stops when the node does.
         let _ = events.blocking_send(event);
@@ -63,20 +68,25 @@ pub(super) fn prepare(
     Ok(LogWriter::paused(store.clone(), keys, writer_config, forward))
 }
 
-/// Starts the writer, unless the log has to be pulled back first.
+/// Starts the log writer, unless the log has to be recovered from peers first, or waits for its next generation.
 pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+    let previous_generation = manifest.value().prologue.as_ref();
+
+    // The data directory remembers that the log has begun, so that a lost database is not taken for a new log.
     if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
     } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
         // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
-        if let Some(before) =
-            manifest.value().prologue.as_ref().filter(|_| !matches!(pull::is_wanted(lifecycle), Ok(true)))
+        if let Some(previous) = previous_generation
+            && !matches!(pull::is_wanted(lifecycle), Ok(true))
         {
-            close(lifecycle, before)?;
+            close(lifecycle, previous)?;
         }
         pull::mark_lost(&lifecycle.store)?;
     }
+
     if pull::is_wanted(lifecycle)? {
+        // The recovery task resumes the writer when the log is complete.
         lifecycle.log.state.behind.notify_one();
         return Ok(());
     }
@@ -84,10 +94,12 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
         lifecycle.log.state.set(LogStatus::Ending);
         return Ok(());
     }
+
     let is_new = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0 == 0;
-    if let Some(before) = manifest.value().prologue.as_ref().filter(|_| is_new) {
-        close(lifecycle, before)?;
+    if is_new && let Some(previous) = previous_generation {
+        close(lifecycle, previous)?;
     }
+
     policy::take_back(&lifecycle.store, &lifecycle.log.id)?;
     lifecycle.log.writer.resume()?;
     if is_new { open_log(lifecycle, manifest) } else { Ok(()) }
@@ -105,16 +117,44 @@ fn close(lifecycle: &LifecycleService, before: &PreviousGeneration) -> Result<()
     Ok(())
 }
 
-/// Appends a new log's first leaves: GENESIS twice, CONTINUES (after the first generation), the policy if known, and the roster.
+/// Appends the first leaves of a new log.
 fn open_log(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let maker = lifecycle.log.maker(false);
+    let shares = build_first_shares(lifecycle, manifest);
+
+    // After a restart before the first flush these leaves are still queued; the idempotency key prevents duplicates.
+    let key = PublishKey(domain::LOG.digest(&[b"opening", manifest.bytes()]));
+    let build_leaf = |share: &PublicShare| {
+        let binding = share.binding().unwrap_or(Binding([0; 32]));
+        maker.public(share, binding).map(|leaf| NewLeaf { publish_key: Some(key), ..leaf })
+    };
+    let leaves: Result<Vec<_>, _> = shares.iter().map(build_leaf).collect();
+
+    let is_first = lifecycle.store.publish_state(&key)?.is_none();
+    lifecycle.log.writer.append(leaves?, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "log opened")));
+    if is_first {
+        lifecycle.publisher.policy.log_begins();
+    }
+    Ok(())
+}
+
+/// What a log begins with: GENESIS twice, CONTINUES (after the first generation), the policy if known, and the roster.
+fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Vec<PublicShare> {
     let suite = Suite::Hybrid2026;
-    let genesis =
-        |copy| PublicShare::Genesis(GenesisShare { kind: KindTag, suite, copy, manifest: manifest.bytes().to_vec() });
     let roster = lifecycle.membership.snapshot().roster.clone();
-    let mut shares = vec![genesis(0), genesis(1)];
-    shares.extend(manifest.value().prologue.clone().map(|before| {
-        PublicShare::Continues(ContinuesShare {
+
+    let mut shares = Vec::new();
+    for copy in [0, 1] {
+        shares.push(PublicShare::Genesis(GenesisShare {
+            kind: KindTag,
+            suite,
+            copy,
+            manifest: manifest.bytes().to_vec(),
+        }));
+    }
+
+    if let Some(before) = manifest.value().prologue.clone() {
+        shares.push(PublicShare::Continues(ContinuesShare {
             kind: KindTag,
             suite,
             log: before.log,
@@ -124,10 +164,13 @@ fn open_log(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> 
             reason: before.reason,
             roster_version: roster.version(),
             roster_digest: roster.digest(),
-        })
-    }));
-    shares
-        .extend(lifecycle.publisher.policy.initial_engine().map(|engine| PublicShare::Policy(policy::share(&engine))));
+        }));
+    }
+
+    if let Some(engine) = lifecycle.publisher.policy.initial_engine() {
+        shares.push(PublicShare::Policy(policy::share(&engine)));
+    }
+
     shares.push(PublicShare::Roster(RosterShare {
         kind: KindTag,
         suite,
@@ -135,17 +178,5 @@ fn open_log(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> 
         digest: roster.digest(),
         successor: None,
     }));
-    // After a restart before the first flush these leaves are still queued; the idempotency key prevents duplicates.
-    let key = PublishKey(domain::LOG.digest(&[b"opening", manifest.bytes()]));
-    let leaf = |share: &PublicShare| {
-        let leaf = maker.public(share, share.binding().unwrap_or(Binding([0; 32])))?;
-        Ok(NewLeaf { publish_key: Some(key), ..leaf })
-    };
-    let leaves: Result<Vec<_>, RandomnessError> = shares.iter().map(leaf).collect();
-    let is_first = lifecycle.store.publish_state(&key)?.is_none();
-    lifecycle.log.writer.append(leaves?, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "log opened")));
-    if is_first {
-        lifecycle.publisher.policy.log_begins();
-    }
-    Ok(())
+    shares
 }

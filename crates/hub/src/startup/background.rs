@@ -1,0 +1,116 @@
+//! The background tasks of a hub that are restarted when they fail.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::NetworkHandle;
+
+use super::services::HubServices;
+use crate::catalog::Catalog;
+use crate::cleanup;
+use crate::config::HubConfig;
+use crate::history::HistoryService;
+use crate::ingest;
+use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish};
+use crate::log::LocalLog;
+use crate::log::audiences;
+use crate::missed::MissedUpdateService;
+use crate::policy;
+use crate::publish::{embargo, hold};
+use crate::retention::RetentionService;
+use crate::sightings;
+use crate::sites::SiteDeclarationService;
+use crate::subject::DataSubjectService;
+use crate::supervisor::Supervisor;
+use crate::sync::{contacts, deliver, gate, patches, whole_views, withdrawals};
+use crate::withdrawal;
+
+const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
+const EXPIRED_PER_ROUND: usize = 4_096;
+
+/// Starts the loops that run for as long as the node does.
+pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config: &HubConfig, peers: NetworkHandle) {
+    let HubServices { log, policy, publisher, withdrawals, subjects, sightings, sync, lifecycle, .. } = services;
+
+    let relay_bytes = config.storage.relay_bytes;
+    tasks.restarting("housekeeping", bind_task(log, move |log| run_housekeeping(log, relay_bytes)));
+    tasks.restarting("policy", bind_task(policy, move |policy| policy::run(policy, peers.clone())));
+    tasks.restarting("holds", bind_task(publisher, hold::run));
+
+    // Taking objects back, and destroying them.
+    tasks.restarting("withdrawals", bind_task(sync, withdrawals::follow));
+    tasks.restarting("receipts", bind_task(sync, withdrawals::collect_receipts));
+    tasks.restarting("destruction", bind_task(withdrawals, withdrawal::destroy_when_due));
+    tasks.restarting("clean-up", bind_task(publisher, cleanup::run));
+    let retention = Arc::new(RetentionService::new(publisher.clone(), withdrawals.clone()));
+    tasks.restarting("retention", bind_task(&retention, RetentionService::run));
+    tasks.restarting("erasures", bind_task(subjects, DataSubjectService::enforce));
+    tasks.restarting("stricter versions", bind_task(withdrawals, withdrawal::withdraw_too_wide));
+    tasks.restarting("superseded versions", bind_task(withdrawals, withdrawal::finish_supersessions));
+    tasks.restarting("derived objects", bind_task(withdrawals, withdrawal::withdraw_derived));
+
+    // Publishing without a request.
+    tasks.restarting("related objects", bind_task(publisher, crate::publish::republish::run));
+    tasks.restarting("embargoes", bind_task(publisher, embargo::run));
+    tasks.restarting("sightings", bind_task(sightings, sightings::run));
+    tasks.restarting("declared sites", bind_task(&services.sites, SiteDeclarationService::follow));
+    tasks.restarting("own sites", bind_task(&services.sites, SiteDeclarationService::distribute));
+
+    // Exchanges with peers.
+    tasks.restarting("start-up check", bind_task(sync, gate::watch));
+    tasks.restarting("direct deliveries", bind_task(sync, deliver::run));
+    tasks.restarting("patches", bind_task(sync, patches::run));
+    tasks.restarting("whole views", bind_task(publisher, whole_views::serve));
+    tasks.restarting("contacts", bind_task(sync, contacts::run));
+
+    // Making up for what this hub or another one has lost or missed.
+    tasks.restarting("own envelopes", bind_task(lifecycle, own_envelopes::run));
+    tasks.restarting("rebuilding", bind_task(lifecycle, rebuild::run));
+    tasks.restarting("republishing", bind_task(lifecycle, republish::run));
+    tasks.restarting("history", bind_task(&services.history, HistoryService::run));
+    tasks.restarting("missed updates", bind_task(&services.missed, MissedUpdateService::run));
+    tasks.restarting("repair", bind_task(lifecycle, repair::run));
+
+    // Keys and certificates.
+    tasks.restarting("key renewal", bind_task(lifecycle, renewal::run));
+    let desk = renewal::issuing_service::DeskSettings::of(config);
+    let renew_certificate = move |service| renewal::issuing_service::run(service, desk.clone());
+    tasks.restarting("issuing service", bind_task(lifecycle, renew_certificate));
+    tasks.restarting("certificate", bind_task(lifecycle, renewal::certificate::run));
+}
+
+/// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
+pub(super) fn spawn_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
+    let HubServices { catalog, ingest, withdrawals, lifecycle, .. } = services;
+
+    tasks.job("search index", bind_task(catalog, Catalog::index_remaining));
+    tasks.job("earlier refusals", bind_task(ingest, ingest::revisit_refusals));
+    let finish_unapplied = move |service| withdrawal::finish_unapplied(service, unapplied.clone());
+    tasks.job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
+    tasks.job("log recovery", bind_task(lifecycle, pull::run));
+    tasks.job("leaving", bind_task(lifecycle, leaving::run));
+}
+
+/// Binds a task to its service, so that it can be started again.
+fn bind_task<S, F, T: Fn(Arc<S>) -> F>(service: &Arc<S>, task: T) -> impl Fn() -> F + use<S, F, T> {
+    let service = service.clone();
+    move || task(service.clone())
+}
+
+/// Periodically destroys expired audience keys and deletes old relayed envelopes.
+async fn run_housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
+    let mut tick = tokio::time::interval(HOUSEKEEPING_PERIOD);
+    loop {
+        tick.tick().await;
+        cresset_tasks::block_in_place(|| audiences::expiry::run(&local));
+
+        let expired = cresset_tasks::block_in_place(|| {
+            local.store.envelopes.expire_envelopes(local.now(), relay_bytes, EXPIRED_PER_ROUND)
+        });
+        match expired {
+            Ok(0) => {}
+            Ok(count) => tracing::info!(count, "deleted expired relayed envelopes"),
+            Err(error) => tracing::error!(%error, "old envelopes cannot be dropped"),
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Makes up for what a crash or a restore has undone, before the hub serves anything.
+
+use std::sync::Arc;
+
+use cresset_network::transport::Clock;
+use cresset_provenance::Store;
+use cresset_token::KeyStore;
+
+use super::error::StartError;
+use super::services::HubServices;
+use crate::config::HubConfig;
+use crate::lifecycle::rebuild;
+use crate::log::erasures;
+use crate::publish::hold;
+use crate::state::data_dir::DataDir;
+use crate::state::folder::StateDirectory;
+use crate::state::journal::Journal;
+use crate::state::stamp::RestoreDetector;
+use crate::supervisor::Supervisor;
+
+/// Merges the journal into the database and the state directories. Returns whether they had been restored from a backup.
+pub(super) fn attach_journal(
+    config: &HubConfig,
+    data_dir: &DataDir,
+    accounts_folder: &StateDirectory,
+    store: &Arc<Store>,
+    keys: &dyn KeyStore,
+    clock: &Clock,
+) -> Result<bool, StartError> {
+    let folders = [("national", accounts_folder.clone()), ("roster", data_dir.roster_folder().clone())];
+    let secret = data_dir.pseudonym_key(keys)?;
+    Ok(Journal::new(&config.fence_dir(), &secret, folders.into(), clock.clone())?.attach(store)?)
+}
+
+/// Hides and erases again what the log, the journal and the erasure ledger record. Returns the names of the journaled
+/// withdrawals that still have to be completed.
+pub(super) fn reapply_restrictions(services: &HubServices) -> Result<Vec<String>, StartError> {
+    let HubServices { log, publisher, withdrawals, subjects, lifecycle, .. } = services;
+
+    publisher.suppressions.load()?;
+    erasures::apply(log)?;
+    rebuild::at_start(lifecycle);
+
+    let unapplied = withdrawals.hide_unapplied()?;
+    withdrawals.hide_superseded();
+    subjects.apply_ledger();
+    Ok(unapplied)
+}
+
+/// Stops the publishes on hold if the database was restored, because they may have been cancelled after its backup.
+pub(super) fn stop_holds_after_restore(
+    tasks: &mut Supervisor,
+    services: &HubServices,
+    config: &HubConfig,
+) -> Result<(), StartError> {
+    let HubServices { store, log, .. } = services;
+    store.after_restore(&config.erase_dir(), || hold::stop_restored(store))?;
+
+    // PostgreSQL is restored with its own tools, so the hub has to detect that.
+    let Some(detector) = RestoreDetector::of(&services.backend, config) else { return Ok(()) };
+    if detector.is_restored()? {
+        tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
+        hold::stop_restored(store)?;
+    }
+
+    detector.raise(log.now())?;
+    let clock = log.clock.clone();
+    tasks.essential("restore detection", async move { detector.run(clock).await });
+    Ok(())
+}

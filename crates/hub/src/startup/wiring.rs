@@ -1,0 +1,270 @@
+//! Builds the services of a hub and connects them with each other. Nothing runs yet.
+
+use std::sync::Arc;
+
+use cresset_crypto::at_rest::DataKey;
+use cresset_interop::Formats;
+use cresset_network::NetworkHandle;
+use cresset_network::transport::Clock;
+use cresset_policy::detectors::{Detectors, PseudonymKey};
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_provenance::{Store, WriterEvent};
+use cresset_token::KeyStore;
+use tokio::sync::{Notify, mpsc, watch};
+
+use super::credentials::HubCredentials;
+use super::error::StartError;
+use super::services::{HubDependencies, HubServices};
+use super::writer;
+use crate::benign::BenignValueService;
+use crate::catalog::Catalog;
+use crate::config::HubConfig;
+use crate::history::HistoryService;
+use crate::imports::ImportService;
+use crate::ingest::IngestService;
+use crate::lifecycle::LifecycleService;
+use crate::log::LocalLog;
+use crate::log::audiences::AudienceKeyManager;
+use crate::log::departure::DepartureState;
+use crate::log::status::LogState;
+use crate::log::urgency::UrgentWorkTracker;
+use crate::membership::first_contact::FirstContactCheck;
+use crate::missed::MissedUpdateService;
+use crate::policy::PolicyService;
+use crate::publish::Publisher;
+use crate::publish::secrets::PublishSecrets;
+use crate::review::quality::QualityChecks;
+use crate::review::{GatewayDrafts, ReviewQueue};
+use crate::sightings::SightingService;
+use crate::sites::SiteDeclarationService;
+use crate::subject::{DataSubjectService, ErasureLedger};
+use crate::supervisor::Supervisor;
+use crate::suppression::{SuppressionKey, SuppressionService};
+use crate::sync::{ReplicationStatus, Replicator, SeenCheckpoint};
+use crate::withdrawal::Withdrawals;
+
+const DAY_S: u64 = 86_400;
+/// Capacity of the channel to the announcer; the writer thread blocks when it is full.
+const WRITER_EVENTS_MAX: usize = 1_024;
+/// Capacity of the channel for checkpoints that arrive with direct deliveries. Excess ones are dropped; regular sync covers them.
+const SEEN_NOTES_MAX: usize = 64;
+
+/// The ends of the services' channels that belong to background tasks.
+pub(super) struct TaskChannels {
+    pub(super) writer_events: mpsc::Receiver<WriterEvent>,
+    pub(super) seen_notes: mpsc::Receiver<SeenCheckpoint>,
+    pub(super) status: watch::Sender<ReplicationStatus>,
+}
+
+/// The dependencies that only the publisher and the services below it need.
+struct PublisherDependencies {
+    formats: Formats,
+    detectors: Detectors,
+    checks: QualityChecks,
+    drafts: Arc<dyn GatewayDrafts>,
+}
+
+/// Builds all services, each from those that it depends on.
+pub(super) fn build_services(
+    config: &HubConfig,
+    dependencies: HubDependencies,
+    credentials: HubCredentials,
+    manifest: &Canonical<LogManifest>,
+    store: Arc<Store>,
+    peers: NetworkHandle,
+) -> Result<(HubServices, TaskChannels), StartError> {
+    let HubDependencies { backend, keys, clock, formats, detectors, checks, drafts } = dependencies;
+    let secret = credentials.data_dir.pseudonym_key(&*keys)?;
+
+    let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
+    let log = build_local_log(config, credentials, manifest, &store, keys.clone(), clock, events)?;
+    let publishing = PublisherDependencies { formats, detectors, checks, drafts };
+    let publisher = build_publisher(config, &log, peers, &secret, publishing)?;
+    let catalog = publisher.catalog.clone();
+    let review = publisher.review.clone();
+
+    let ledger = Arc::new(ErasureLedger::open(backend.fence(config), backend.lease().is_some())?);
+    let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
+    let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
+    let subjects = Arc::new(DataSubjectService::new(publisher.clone(), withdrawals.clone(), sites.clone(), ledger));
+    let imports = Arc::new(ImportService::new(publisher.clone(), withdrawals.clone()));
+    let sightings = Arc::new(SightingService::new(log.clone(), catalog.clone(), publisher.clone()));
+
+    let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
+    let ingest = build_ingest(config, &publisher, &withdrawals, &subjects);
+    let sync = build_replicator(&publisher, &ingest, notes);
+    let lifecycle = build_lifecycle(&publisher, &sync, keys);
+
+    let (status, replication) = watch::channel(ReplicationStatus::default());
+    let services = HubServices {
+        accounts_folder: backend.national(config),
+        missed: Arc::new(MissedUpdateService::new(publisher.clone(), lifecycle.clone())),
+        history: Arc::new(HistoryService::new(publisher.clone(), lifecycle.clone())),
+        backend,
+        store,
+        log,
+        policy: publisher.policy.clone(),
+        catalog,
+        review,
+        sites,
+        publisher,
+        withdrawals,
+        imports,
+        subjects,
+        sightings,
+        ingest,
+        sync,
+        lifecycle,
+        replication,
+        sign_us: Arc::default(),
+        tasks: Supervisor::default(),
+    };
+    Ok((services, TaskChannels { writer_events, seen_notes, status }))
+}
+
+/// Builds this hub's own log. Its writer starts paused, and sends its events to `events`.
+fn build_local_log(
+    config: &HubConfig,
+    credentials: HubCredentials,
+    manifest: &Canonical<LogManifest>,
+    store: &Arc<Store>,
+    keys: Arc<dyn KeyStore>,
+    clock: Clock,
+    events: mpsc::Sender<WriterEvent>,
+) -> Result<Arc<LocalLog>, StartError> {
+    let id = LogManifest::log_id(manifest);
+    let HubCredentials { me, data_dir, membership, .. } = credentials;
+    let writer = writer::prepare(config, store, keys, &membership, id, clock.clone(), events)?;
+
+    Ok(Arc::new(LocalLog {
+        writer,
+        me,
+        consortium: membership.snapshot().consortium(),
+        id,
+        origin: manifest.value().origin.clone(),
+        clock,
+        store: store.clone(),
+        membership,
+        audiences: AudienceKeyManager::default(),
+        state: LogState::default(),
+        leaving: DepartureState::resume(data_dir.leaving()?),
+        data_dir,
+        outbox: Notify::new(),
+        urgency: UrgentWorkTracker::default(),
+    }))
+}
+
+/// Builds the publisher with the policy, the catalog and the review queue that it uses.
+fn build_publisher(
+    config: &HubConfig,
+    log: &Arc<LocalLog>,
+    network: NetworkHandle,
+    secret: &DataKey,
+    dependencies: PublisherDependencies,
+) -> Result<Arc<Publisher>, StartError> {
+    let PublisherDependencies { formats, detectors, checks, drafts } = dependencies;
+    let me = log.me;
+    let store = &log.store;
+
+    let first_contact = FirstContactCheck::new(log.membership.clone(), network.clone());
+    let policy = Arc::new(PolicyService::open(log.clone(), config.policy.second_person)?);
+    let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
+    let review =
+        Arc::new(ReviewQueue { me, store: store.clone(), log: log.clone(), config: config.review.clone(), drafts });
+    let benign = BenignValueService::open(log.clone(), catalog.clone(), checks.lists().clone(), &config.policy)?;
+
+    // These keys derive from the hub's stored secret, so that pseudonyms and digests stay the same after a restart.
+    let detectors = Detectors { pseudonyms: Some(PseudonymKey::new(secret.secret_bytes())), ..detectors };
+    let key = SuppressionKey::derive(secret.secret_bytes());
+    let suppressions = SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir());
+
+    Ok(Arc::new(Publisher {
+        me,
+        store: store.clone(),
+        membership: log.membership.clone(),
+        log: log.clone(),
+        policy,
+        catalog,
+        review,
+        benign: Arc::new(benign),
+        suppressions: Arc::new(suppressions),
+        network,
+        first_contact,
+        detectors,
+        checks,
+        unread_text: config.publish.unread_text,
+        retention_classes: config.publish.retention.clone(),
+        secrets: PublishSecrets::new(secret.secret_bytes()),
+        holds: Default::default(),
+        outbox_indexes: Default::default(),
+        under_way: Default::default(),
+        superseding: Notify::new(),
+        unjournaled: Default::default(),
+        editions: Default::default(),
+        related: Default::default(),
+    }))
+}
+
+/// Builds the service that receives other hubs' objects. It shares the publisher's store, policy and catalog.
+fn build_ingest(
+    config: &HubConfig,
+    publisher: &Publisher,
+    withdrawals: &Arc<Withdrawals>,
+    subjects: &DataSubjectService,
+) -> Arc<IngestService> {
+    Arc::new(IngestService {
+        me: publisher.me,
+        store: publisher.store.clone(),
+        membership: publisher.membership.clone(),
+        log: publisher.log.clone(),
+        policy: publisher.policy.clone(),
+        catalog: publisher.catalog.clone(),
+        review: publisher.review.clone(),
+        relay_retention_s: u64::from(config.storage.relay_retention_days) * DAY_S,
+        suppressions: publisher.suppressions.clone(),
+        withdrawals: withdrawals.clone(),
+        intake: subjects.intake.clone(),
+        received: Default::default(),
+        not_taken: Default::default(),
+        patch_arrived: Notify::new(),
+    })
+}
+
+fn build_replicator(
+    publisher: &Publisher,
+    ingest: &Arc<IngestService>,
+    notes: mpsc::Sender<SeenCheckpoint>,
+) -> Arc<Replicator> {
+    Arc::new(Replicator {
+        me: publisher.me,
+        store: publisher.store.clone(),
+        membership: publisher.membership.clone(),
+        log: publisher.log.clone(),
+        network: publisher.network.clone(),
+        first_contact: publisher.first_contact.clone(),
+        policy: publisher.policy.clone(),
+        ingest: ingest.clone(),
+        withdrawals: ingest.withdrawals.clone(),
+        notes,
+        contacts: Notify::new(),
+    })
+}
+
+fn build_lifecycle(
+    publisher: &Arc<Publisher>,
+    sync: &Arc<Replicator>,
+    keys: Arc<dyn KeyStore>,
+) -> Arc<LifecycleService> {
+    Arc::new(LifecycleService {
+        me: publisher.me,
+        store: publisher.store.clone(),
+        membership: publisher.membership.clone(),
+        log: publisher.log.clone(),
+        keys,
+        network: publisher.network.clone(),
+        publisher: publisher.clone(),
+        sync: sync.clone(),
+        renewal: Default::default(),
+    })
+}
