@@ -18,18 +18,35 @@ pub(crate) async fn run(publisher: Arc<Publisher>) {
     follower.changes(|changes| clear(&publisher, changes)).await;
 }
 
+/// Removes the held publishes, review cases and sightings of the erased versions among `changes`.
 fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {
     let erased = changes.iter().filter(|change| change.kind == ChangeKind::Erased);
     let erased: Vec<&ObjectRecord> = erased.map(|change| &change.record).collect();
     if erased.is_empty() {
         return Ok(());
     }
-    // An erasure does not affect later versions.
-    let covers_own = |(uuid, version): &(ObjectUuid, ObjectVersion)| {
-        let mut own = erased.iter().filter(|record| record.origin == publisher.me);
-        own.any(|record| record.object.uuid == *uuid && record.object.version >= *version)
-    };
-    for (number, _) in hold::list(publisher)?.into_iter().filter(|(_, held)| held.objects.iter().any(covers_own)) {
+
+    cancel_held_publishes(publisher, &erased)?;
+    remove_review_cases(publisher, &erased)?;
+
+    // Sightings belong to the whole object, so they stay while a later version is live.
+    for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
+        if !matches!(publisher.catalog.current(&uuid)?, CurrentVersion::Live(_)) {
+            publisher.store.sightings.remove_event_sightings(&uuid)?;
+        }
+    }
+
+    // Purge even if nothing was found: cases that were closed earlier may still be in a table file.
+    Ok(publisher.store.keys.purge_deleted_rows()?)
+}
+
+/// Cancels every held publish that contains an erased version.
+fn cancel_held_publishes(publisher: &Publisher, erased: &[&ObjectRecord]) -> Result<(), ServiceError> {
+    for (number, held) in hold::list(publisher)? {
+        if !held.objects.iter().any(|object| is_own_version_erased(publisher, erased, object)) {
+            continue;
+        }
+
         match hold::undo(publisher, number) {
             Ok(_) => {
                 tracing::warn!(number = number.0, "cancelled a held publish because one of its objects was destroyed")
@@ -38,18 +55,30 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
             Err(error) => return Err(error.into()),
         }
     }
-    // The review case of a received object was already removed when the object was hidden.
-    let is_over = |case: &ReviewQueueCase| matches!(case, ReviewQueueCase::Own(_)) && covers_own(&case.object());
-    let cases = review::cases(&publisher.review)?.into_iter().filter(|(_, case)| is_over(case));
-    let cases: Vec<_> = cases.map(|(number, _)| number).collect();
-    if !cases.is_empty() {
-        publisher.store.queues.remove(Queue::Review, &cases)?;
-    }
-    for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
-        if !matches!(publisher.catalog.current(&uuid)?, CurrentVersion::Live(_)) {
-            publisher.store.sightings.remove_event_sightings(&uuid)?;
+    Ok(())
+}
+
+/// Removes the review cases of this hub's erased versions. That of a received object went when the object was hidden.
+fn remove_review_cases(publisher: &Publisher, erased: &[&ObjectRecord]) -> Result<(), ServiceError> {
+    let mut obsolete = Vec::new();
+    for (number, case) in review::cases(&publisher.review)? {
+        if matches!(case, ReviewQueueCase::Own(_)) && is_own_version_erased(publisher, erased, &case.object()) {
+            obsolete.push(number);
         }
     }
-    // Purge even if nothing was found: cases that were closed earlier may still be in a table file.
-    Ok(publisher.store.keys.purge_deleted_rows()?)
+
+    if !obsolete.is_empty() {
+        publisher.store.queues.remove(Queue::Review, &obsolete)?;
+    }
+    Ok(())
+}
+
+/// Whether this hub erased that version of its object, or a later one.
+fn is_own_version_erased(
+    publisher: &Publisher,
+    erased: &[&ObjectRecord],
+    (uuid, version): &(ObjectUuid, ObjectVersion),
+) -> bool {
+    let mut own = erased.iter().filter(|record| record.origin == publisher.me);
+    own.any(|record| record.object.uuid == *uuid && record.object.version >= *version)
 }

@@ -11,6 +11,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
     if let Some(days) = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
         return Ok(u64::from(days) * 86_400);
     }
+
     let duration: Option<SignedDuration> = text.parse().ok();
     let seconds = duration.and_then(|duration| u64::try_from(duration.as_secs()).ok());
     seconds.ok_or_else(|| format!("`{text}` is not a valid duration; use a form like 90s, 5m or 24h"))

@@ -10,20 +10,22 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub async fn exchange<S>(
     stream: S,
     request: Request<Full<Bytes>>,
-    answer_bytes_max: usize,
+    response_bytes_max: usize,
 ) -> Result<Option<(StatusCode, Bytes)>, hyper::Error>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+
     // The sender is dropped with the response: while it lives, the connection waits for more requests.
-    let answer = async move {
-        let answer = sender.send_request(request).await?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), answer_bytes_max).collect().await;
+    let response = async move {
+        let response = sender.send_request(request).await?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), response_bytes_max).collect().await;
         Ok(body.ok().map(|body| (status, body.to_bytes())))
     };
+
     // The connection must be polled while the response is read.
-    let (answer, _) = tokio::join!(answer, connection);
-    answer
+    let (response, _) = tokio::join!(response, connection);
+    response
 }

@@ -88,6 +88,7 @@ impl FromStr for DerivationInputs {
         if text.trim() == NONE {
             return Ok(Self::default());
         }
+
         let mut inputs = BTreeSet::new();
         for (line, content) in (1..).zip(text.lines()) {
             let content = content.split_once('#').map_or(content, |(entries, _)| entries);
@@ -99,6 +100,7 @@ impl FromStr for DerivationInputs {
                 }
             }
         }
+
         if inputs.is_empty() { Err(InputListError::Empty) } else { Ok(Self(inputs)) }
     }
 }

@@ -45,11 +45,11 @@ pub struct PublishParameters {
 impl PublishParameters {
     /// Reconstructs the options from a release decision table.
     pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
-        let asked = &table.situation;
+        let situation = &table.situation;
         let addressing =
-            Addressing { groups: asked.addressed_groups.clone(), to: table.named.clone(), only: asked.only };
+            Addressing { groups: situation.addressed_groups.clone(), to: table.named.clone(), only: situation.only };
         let amendments = Self::amendments_of(table, overrides).collect();
-        Self { addressing, urgent: asked.lane == Lane::Urgent, amendments, ..Self::default() }
+        Self { addressing, urgent: situation.lane == Lane::Urgent, amendments, ..Self::default() }
     }
 
     /// The same options without any recipient, so that the object stays at this hub.

@@ -50,10 +50,11 @@ impl LazyThreadPool {
 
     /// Applies a function to every item. The results are in the order of the items.
     pub(crate) fn map<T: Send, U: Send>(&self, items: Vec<T>, function: impl Fn(T) -> U + Send + Sync) -> Vec<U> {
-        match (items.len() >= ITEMS_MIN && !IS_URGENT.get()).then(|| self.0.as_ref()).flatten() {
-            Some(pool) => pool.install(|| items.into_par_iter().map(function).collect()),
-            None => items.into_iter().map(function).collect(),
+        let needs_pool = items.len() >= ITEMS_MIN && !IS_URGENT.get();
+        if needs_pool && let Some(pool) = self.0.as_ref() {
+            return pool.install(|| items.into_par_iter().map(function).collect());
         }
+        items.into_iter().map(function).collect()
     }
 }
 
@@ -68,16 +69,21 @@ pub(crate) fn batches<T>(
     std::iter::from_fn(move || {
         let mut batch = Vec::new();
         let mut uuids = BTreeSet::new();
-        let mut total = 0;
-        while let Some(next) = objects.next_if(|object| {
+        let mut total_bytes = 0;
+
+        while let Some(object) = objects.peek() {
             let (uuid, bytes) = uuid_and_bytes(object);
-            total += bytes;
-            let fits = uuids.insert(uuid) && batch.len() < objects_max && total <= bytes_max;
-            fits || batch.is_empty()
-        }) {
-            batch.push(next);
+            total_bytes += bytes;
+
+            // The first object is always taken, or one that is too large would never get a batch.
+            let fits = uuids.insert(uuid) && batch.len() < objects_max && total_bytes <= bytes_max;
+            if !fits && !batch.is_empty() {
+                break;
+            }
+            batch.extend(objects.next());
         }
-        (!batch.is_empty()).then_some(batch)
+
+        if batch.is_empty() { None } else { Some(batch) }
     })
 }
 

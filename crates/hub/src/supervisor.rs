@@ -78,6 +78,7 @@ impl Supervisor {
         // Abort before waiting: a task may hang on a lost database, and peers ignore the next writer while this one is connected.
         self.adopted.iter().for_each(AbortHandle::abort);
         self.tasks.shutdown().await;
+
         // The network task frees its ports only when it is dropped.
         for task in self.adopted.drain(..) {
             while !task.is_finished() {
@@ -93,6 +94,7 @@ impl Drop for Supervisor {
     }
 }
 
+/// Runs a task again whenever it ends, with a growing pause. With `may_return`, only a panic restarts it.
 async fn repeat<F: Future<Output = ()>>(
     name: &'static str,
     start: impl Fn() -> F,
@@ -106,9 +108,12 @@ async fn repeat<F: Future<Output = ()>>(
         if may_return && !panicked {
             return None;
         }
+
+        // A task that ran for a while is not in a crash loop.
         if began.elapsed() > RESTART_PAUSE_MAX {
             pause = RESTART_PAUSE_MIN;
         }
+
         tracing::error!(task = name, panicked, pause_s = pause.as_secs(), "a background task ended; restarting it");
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(RESTART_PAUSE_MAX);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_policy::input::Anchoring;
 use cresset_protocol::ids::{Country, LeafIndex, LogId};
 use cresset_protocol::log::writer::Head;
+use cresset_provenance::tree::LogTree;
 use cresset_provenance::{Store, StoreError};
 
 use crate::membership::MembershipSnapshot;
@@ -41,23 +42,28 @@ impl LogConfirmations {
     /// Reads the confirmations of one log.
     pub fn of(store: &Store, membership: &MembershipSnapshot, log: &LogId) -> Result<Self, StoreError> {
         let owner = membership.roster.hub_by_log(log).map(|hub| hub.country);
-        let others: BTreeSet<Country> =
+        let other_states: BTreeSet<Country> =
             membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
+
         // A confirmation counts only if its tree head matches this hub's copy of the log.
         let tree = store.logs.tree(log)?;
-        let agrees = |head: &Head| {
-            head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
-        };
+
+        // A state counts once, with the largest size that any of its hubs has confirmed.
         let mut confirmed = BTreeMap::new();
-        for (hub, seen) in store.logs.observations(log)? {
-            let country = membership.roster.hub(&hub).map(|hub| hub.country).filter(|country| others.contains(country));
-            if let Some(country) = country.filter(|_| seen.confirmed_by.is_some() && agrees(&seen.head)) {
+        for (hub, observation) in store.logs.observations(log)? {
+            let Some(witness) = membership.roster.hub(&hub) else { continue };
+            let country = witness.country;
+            if other_states.contains(&country)
+                && observation.confirmed_by.is_some()
+                && matches_local_copy(&tree, &observation.head)
+            {
                 let size = confirmed.entry(country).or_insert(0);
-                *size = seen.head.size.0.max(*size);
+                *size = observation.head.size.0.max(*size);
             }
         }
+
         Ok(Self {
-            others: others.len(),
+            others: other_states.len(),
             confirmed,
             signed: store.logs.head(log)?.map_or(0, |head| head.head.size.0),
             frozen_at: store.logs.frozen_at(log)?.map(|size| size.0),
@@ -106,6 +112,10 @@ impl LogConfirmations {
             _ => Anchoring::Any,
         })
     }
+}
+
+fn matches_local_copy(tree: &LogTree<'_>, head: &Head) -> bool {
+    head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
 }
 
 #[cfg(test)]

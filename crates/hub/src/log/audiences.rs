@@ -89,7 +89,8 @@ impl AudienceKeyManager {
         })
     }
 
-    /// The key of an audience, with a new key grant if none is in force. `members` need not include this hub.
+    /// Returns the encryption key for a set of recipient hubs. If none is in force, generates one, and also returns
+    /// the key grant that the caller has to log. `members` need not include this hub.
     pub(crate) fn key_for(
         &self,
         store: &Store,
@@ -100,22 +101,28 @@ impl AudienceKeyManager {
     ) -> Result<GrantedAudienceKey, AudienceError> {
         let members = with(me, members);
         let mut state = self.state.lock();
-        let name = (snapshot.roster.digest(), members.clone());
-        if let Some(open) = state.open.get_mut(&name).filter(|open| open.in_force(maker.time)) {
+        let audience = (snapshot.roster.digest(), members.clone());
+
+        if let Some(open) = state.open.get_mut(&audience).filter(|open| open.in_force(maker.time)) {
             open.envelopes += 1;
             return Ok(GrantedAudienceKey { key: open.key.clone(), grant: None });
         }
+
         state.charge(maker.time)?;
         let serial = state.take_serial(store, maker)?;
         let key = AudienceKey::generate(maker.consortium, maker.log, serial)?;
         let until = UnixSeconds(maker.time.0 + AUDIENCE_LIFE_S);
+
         let grant = grant_leaf(maker, snapshot, &key, &members, until)?;
         let info = AudienceKeyInfo { serial, granted: maker.time, destroy_after: None };
         store.keys.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;
+
+        // Every roster change starts new audiences, so the keys of earlier rosters are forgotten.
+        state.open.retain(|(digest, _), open| *digest == snapshot.roster.digest() && open.in_force(maker.time));
+
+        // Other publishes get the key only once its grant is logged.
         let key = std::sync::Arc::new(key);
-        // Every roster change starts new audiences.
-        state.open.retain(|(digest, _), open| *digest == name.0 && open.in_force(maker.time));
-        state.open.insert(name, ActiveAudienceKey { key: key.clone(), until, envelopes: 1, logged: false });
+        state.open.insert(audience, ActiveAudienceKey { key: key.clone(), until, envelopes: 1, logged: false });
         Ok(GrantedAudienceKey { key, grant: Some(grant) })
     }
 
@@ -194,6 +201,7 @@ pub(crate) fn roster_terms(snapshot: &MembershipSnapshot, period: KeyPeriod) -> 
     RosterKeyContext { version: snapshot.roster.version(), digest: snapshot.roster.digest(), period }
 }
 
+/// Builds the KEYGRANT leaf whose envelope gives an audience key to `members`.
 fn grant_leaf(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
@@ -202,6 +210,7 @@ fn grant_leaf(
     use_until: UnixSeconds,
 ) -> Result<NewLeaf, AudienceError> {
     let (period, recipients) = recipients(snapshot, members, maker.time)?;
+
     let share = KeyGrantShare {
         kind: KindTag,
         suite: Suite::Hybrid2026.code(),
@@ -213,10 +222,12 @@ fn grant_leaf(
         replaces: None,
     };
     let record = record(codec::encode(&share), Vec::new())?;
+
     // A key grant reveals no recipient and holds no content, so every member may relay it.
     let draft = maker.draft(RelayScope::Members, &record.opening, b"");
     let mut body = Vec::new();
     let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;
+
     Ok(maker.with_envelope(LeafKind::KeyGrant, record, &header, body))
 }
 

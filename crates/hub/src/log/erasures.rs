@@ -29,6 +29,7 @@ pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
             Ok(_) | Err(StoreError::Gap { .. }) => break,
             Err(error) => return Err(error),
         };
+
         at += entries.len() as u64;
         for entry in entries {
             apply_one(local, &entry)?;
@@ -47,22 +48,26 @@ pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), Sto
     Ok(())
 }
 
+/// Deletes again what a WITHDRAW or ERASE in the local log refers to. Other entries are ignored.
 fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     let extent = match entry.leaf.kind {
         // The owner's own copy stays until an ERASE names it.
         LeafKind::Withdraw => None,
         LeafKind::Erase => {
-            let opening = entry.opening.as_ref();
-            match opening.and_then(|opening| PublicShare::decode(&entry.leaf, &local.id, &opening.share).ok()) {
-                Some(PublicShare::Erase(share)) if share.target_log.is_none() => Some(share.extent),
+            let Some(opening) = &entry.opening else { return Ok(()) };
+            match PublicShare::decode(&entry.leaf, &local.id, &opening.share) {
+                Ok(PublicShare::Erase(share)) if share.target_log.is_none() => Some(share.extent),
                 _ => return Ok(()),
             }
         }
         _ => return Ok(()),
     };
+
+    // Both kinds name their target by its hash, and both delete its envelope.
     let Some(target) = local.store.logs.index_of(&local.id, &NodeHash(entry.leaf.binding.0))? else { return Ok(()) };
     let leaf = local.store.logs.entry(&local.id, target)?.leaf;
     local.store.envelopes.erase_envelopes(&[HeaderDigest(leaf.binding.0)])?;
+
     if let Some(extent) = extent {
         erase_objects(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
@@ -70,6 +75,7 @@ fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
             local.store.logs.erase_opening(&local.id, target)?;
         }
     }
+
     tracing::debug!(%target, ?extent, "a withdrawal or erasure in the log is applied");
     Ok(())
 }
@@ -80,10 +86,11 @@ pub(crate) fn version_at(
     log: &LogId,
     index: LeafIndex,
 ) -> Result<Option<(ObjectUuid, ObjectVersion)>, StoreError> {
-    Ok(store.logs.opening(log, index)?.and_then(|opening| match PublishShare::from_bytes(&opening.share) {
-        Ok(share) => Some((share.uuid, share.version)),
-        Err(_) => ReleaseShare::decode(&opening.share).ok().map(|share| (share.uuid, share.version)),
-    }))
+    let Some(opening) = store.logs.opening(log, index)? else { return Ok(None) };
+    if let Ok(share) = PublishShare::from_bytes(&opening.share) {
+        return Ok(Some((share.uuid, share.version)));
+    }
+    Ok(ReleaseShare::decode(&opening.share).ok().map(|share| (share.uuid, share.version)))
 }
 
 /// Erases every copy of the version that a leaf names.
@@ -110,6 +117,7 @@ fn is_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafIndex) 
     if record.header.is_none() {
         return Ok(true);
     }
+
     let opening = local.store.logs.opening(&local.id, record.object.index)?;
     let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
     Ok(share.is_some_and(|share| share.origin_proof.is_some()))

@@ -92,44 +92,51 @@ pub(crate) fn to_kept(header: &EnvelopeHeader, body: &[u8]) -> Vec<u8> {
 }
 
 /// Reverses [`to_kept`]; `None` if the header does not match the leaf's binding.
-pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, kept: &[u8]) -> Option<(EnvelopeHeader, Vec<u8>)> {
-    let (length, rest) = kept.split_first_chunk::<2>()?;
+pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, stored: &[u8]) -> Option<(EnvelopeHeader, Vec<u8>)> {
+    let (length, rest) = stored.split_first_chunk::<2>()?;
     let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
     let header = EnvelopeHeader::from_wire(wire, &local.consortium, &local.id).ok()?;
-    let is_it = wire.len() <= HEADER_BYTES_MAX && header.digest() == *binding && header.check_body(body).is_ok();
-    is_it.then(|| (header, body.to_vec()))
+    let is_valid = wire.len() <= HEADER_BYTES_MAX && header.digest() == *binding && header.check_body(body).is_ok();
+    is_valid.then(|| (header, body.to_vec()))
 }
 
-/// Openings and audit parts of the leaves since the last backup, as many as fit.
+/// Collects the private openings and audit parts of the leaves since the last backup, as many as fit into one. Also
+/// returns whether leaves remain for another backup.
 fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
     let from = backed_up(local)?.min(size);
+
     let mut leaves = Vec::new();
-    let mut at = from.0;
-    let mut room = BACKUP_BYTES_MAX - FRAMING_BYTES;
-    'read: while at < size.0 {
-        let entries = local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
+    let mut position = from.0;
+    let mut free_bytes = BACKUP_BYTES_MAX - FRAMING_BYTES;
+    'read: while position < size.0 {
+        let entries = local.store.logs.entries(&local.id, position..(position + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() {
             break;
         }
-        let _prefetch = local.store.prefetch_openings(&local.id, at..at + entries.len() as u64);
+
+        let _prefetch = local.store.prefetch_openings(&local.id, position..position + entries.len() as u64);
         for entry in entries {
-            let index = LeafIndex(at);
+            let index = LeafIndex(position);
+
+            // Public openings are replicated with the log, and need no backup.
             if !entry.leaf.kind.opening_is_public()
                 && let Some(opening) = local.store.logs.opening(&local.id, index)?
             {
                 let leaf = BackedUpLeaf { index, opening, audit: local.store.logs.audit_part(&local.id, index)? };
                 let needed = codec::encode(&leaf).len();
-                if needed > room || leaves.len() == BACKUP_LEAVES_MAX {
+                if needed > free_bytes || leaves.len() == BACKUP_LEAVES_MAX {
                     break 'read;
                 }
-                room -= needed;
+
+                free_bytes -= needed;
                 leaves.push(leaf);
             }
-            at += 1;
+            position += 1;
         }
     }
-    Ok((Backup { from: LeafIndex(from.0), to: TreeSize(at), leaves }, at < size.0))
+
+    Ok((Backup { from: LeafIndex(from.0), to: TreeSize(position), leaves }, position < size.0))
 }
 
 /// Size of the log up to which its commitment openings are backed up.

@@ -101,9 +101,9 @@ pub(crate) fn prune(local: &LocalLog, covered: TreeSize, slot: LeafIndex) -> Res
     let acknowledged = acknowledged_from(local, slot)?..covered.0;
     let now = local.now();
 
-    remove_if(local, |kept| {
-        let Some(index) = logs.index_of(&local.id, &kept.leaf)? else {
-            return Ok(now.0.saturating_sub(kept.time.0) > UNLOGGED_SECONDS_MAX);
+    remove_if(local, |journaled| {
+        let Some(index) = logs.index_of(&local.id, &journaled.leaf)? else {
+            return Ok(now.0.saturating_sub(journaled.time.0) > UNLOGGED_SECONDS_MAX);
         };
 
         // After a restore, an opening stays until it has been imported and backed up again.

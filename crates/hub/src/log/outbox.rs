@@ -32,29 +32,39 @@ impl OutboxIndex {
         }
     }
 
-    /// The hub's unacknowledged deliveries of objects.
+    /// Lists the deliveries of objects that `hub` has not acknowledged, and updates the index.
     pub(crate) fn objects(&mut self, local: &LocalLog, hub: &HubId) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
         let queues = &local.store.queues;
         let mut objects = Vec::new();
         let mut with_object = Vec::new();
-        let mut examine = |(number, delivery): (QueueNumber, Delivery)| -> Result<(), StoreError> {
-            if let Some(object) = object_of(local, &delivery)? {
-                with_object.push(number.0);
-                objects.push((object, delivery));
-            }
-            Ok(())
-        };
+
+        // Of the entries that were examined before, only those with an object are read again.
         for &known in &self.with_object {
-            let entries = queues.deliveries_from(hub, QueueNumber(known), 1)?;
-            entries.into_iter().filter(|(number, _)| number.0 == known).try_for_each(&mut examine)?;
+            for (number, delivery) in queues.deliveries_from(hub, QueueNumber(known), 1)? {
+                // An acknowledged entry is gone, and the read returns a later one.
+                if number.0 == known
+                    && let Some(object) = object_of(local, &delivery)?
+                {
+                    with_object.push(known);
+                    objects.push((object, delivery));
+                }
+            }
         }
+
         let mut next = self.next;
         loop {
             let page = queues.deliveries_from(hub, QueueNumber(next), ENTRIES_PER_PAGE)?;
             let Some((last, _)) = page.last() else { break };
             next = last.0 + 1;
-            page.into_iter().try_for_each(&mut examine)?;
+
+            for (number, delivery) in page {
+                if let Some(object) = object_of(local, &delivery)? {
+                    with_object.push(number.0);
+                    objects.push((object, delivery));
+                }
+            }
         }
+
         *self = Self { next, with_object };
         Ok(objects)
     }

@@ -9,7 +9,7 @@ use cresset_provenance::NewLeaf;
 use cresset_provenance::log_writer::{AppendRequest, Lane};
 use cresset_provenance::own_log::PublishKey;
 
-use super::records::record;
+use super::records::{LeafMaker, record};
 use super::{LocalLog, is_kept};
 use crate::error::ServiceError;
 
@@ -18,26 +18,37 @@ impl LocalLog {
     pub fn log_once(&self, topic: &str, shares: impl IntoIterator<Item = Vec<u8>>) -> Result<(), ServiceError> {
         // An urgent flag would tell every member that this hub reacted to something.
         let maker = self.maker(false);
-        let leaf =
-            |share| Ok::<_, RandomnessError>(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)));
-        let (sender, answers) = channel();
+        let (sender, responses) = channel();
+
         let mut appends = Vec::new();
         for share in shares {
             let key = PublishKey(domain::LOG.digest(&[topic.as_bytes(), &share]));
-            if self.store.publish_state(&key)?.is_none() {
-                let leaf = leaf(share).map_err(ServiceError::internal)?;
-                let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
-                let sender = sender.clone();
-                appends.push(AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
+            if self.store.publish_state(&key)?.is_some() {
+                continue;
             }
+
+            let leaf = build_private_leaf(&maker, share).map_err(ServiceError::internal)?;
+            let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
+            let sender = sender.clone();
+            appends.push(AppendRequest { leaves, reply: Box::new(move |response| drop(sender.send(response))) });
         }
+
         let count = appends.len();
         if count > 0 {
             self.leaving.check()?;
             self.writer.append_all(appends, Lane::Urgent);
         }
+
+        // Without this sender, the wait also ends if the writer drops a request unanswered.
         drop(sender);
-        let kept = answers.iter().take(count).filter(is_kept).count();
-        if kept == count { Ok(()) } else { Err(ServiceError::busy()) }
+        let accepted = responses.iter().take(count).filter(is_kept).count();
+        if accepted != count {
+            return Err(ServiceError::busy());
+        }
+        Ok(())
     }
+}
+
+fn build_private_leaf(maker: &LeafMaker<'_>, share: Vec<u8>) -> Result<NewLeaf, RandomnessError> {
+    Ok(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)))
 }

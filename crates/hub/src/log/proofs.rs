@@ -41,6 +41,7 @@ impl<'a> CoveringCheckpoints<'a> {
         if opening.check(&self.local.consortium, &log, &leaf).is_err() {
             return Ok(None);
         }
+
         if self.heads.get(&log).is_none_or(|known| known.head.size.0 <= index.0) {
             let Some(head) = self.head_over(&log, index)? else { return Ok(None) };
             self.heads.insert(log, head);
@@ -54,6 +55,7 @@ impl<'a> CoveringCheckpoints<'a> {
         let local = self.local;
         let mut leaves = Vec::new();
         let mut openings = Vec::new();
+
         // An urgent flag would reveal the transfer to every member.
         let maker = local.maker(false);
         for EncodedTransferRecord { share, audit } in records {
@@ -61,16 +63,21 @@ impl<'a> CoveringCheckpoints<'a> {
             openings.push(record.opening.clone());
             leaves.push(maker.private(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
         }
-        let unsigned =
+
+        let unsigned_error =
             || ServiceError::not_yet("this hub is not signing its log at the moment").hint("`cresset status` says why");
         let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
             AppendResponse::Signed { first, .. } => first,
             AppendResponse::Busy => return Err(ServiceError::busy()),
             AppendResponse::Refused(error) => return Err((&*error).into()),
-            _ => return Err(unsigned()),
+            _ => return Err(unsigned_error()),
         };
-        let indexed = (first.0..).map(LeafIndex).zip(openings);
-        indexed.map(|(index, opening)| self.cover(local.id, index, opening)?.ok_or_else(unsigned)).collect()
+
+        let mut logged = Vec::new();
+        for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
+            logged.push(self.cover(local.id, index, opening)?.ok_or_else(unsigned_error)?);
+        }
+        Ok(logged)
     }
 
     /// The newest checkpoint, or else the first that covers the leaf, provided that the stored leaves match its root.
@@ -79,6 +86,7 @@ impl<'a> CoveringCheckpoints<'a> {
         let newest = logs.head(log)?;
         let first = logs.checkpoints(log, TreeSize(index.0 + 1), 1)?;
         let tree = logs.tree(log)?;
+
         for stored in newest.into_iter().chain(first) {
             let size = stored.head.size;
             if index.0 < size.0 && size <= tree.size() && tree.frontier_at(size)?.root() == stored.head.root {

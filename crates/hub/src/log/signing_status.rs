@@ -31,12 +31,9 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
         let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
         return SigningStatus::Stopped(reason);
     }
+
     let writer = local.writer.status();
-    let domain = |hub: &HubId| {
-        let roster = local.membership.snapshot().roster.clone();
-        roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone())
-    };
-    SigningStatus::Stopped(match local.state.standing() {
+    let reason = match local.state.standing() {
         LogStatus::PullingBack { held, of, trouble } => {
             let trouble = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
             format!("closed: this disk was restored; {held} of {of} leaves are back from peers{trouble}")
@@ -44,7 +41,7 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
         LogStatus::Diverged { hub, size } => format!(
             "closed: {} holds another history of this log at size {size}; this log needs a new generation (see the recovery \
              guide)",
-            domain(&hub)
+            format_hub_name(local, &hub)
         ),
         LogStatus::Ending => {
             "closed: the next generation of this log was requested, and begins once the officers list it".to_owned()
@@ -57,14 +54,17 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
             "closed: another node signed this log with the same keys (size {size}); stop one of them, then restart this one"
         ),
         LogStatus::Unaccounted { size } => {
-            let waiting = local.state.operators.waiting(local.now());
-            let waiting =
-                waiting.map(|word| format!(" (user {} has confirmed: {})", word.uid, word.reason)).unwrap_or_default();
+            let waiting = match local.state.operators.waiting(local.now()) {
+                Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
+                None => String::new(),
+            };
             format!(
                 "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
                  let two users say with `cresset gate open` that it was never released{waiting}"
             )
         }
+
+        // No recovery is in progress, so the writer's own state decides.
         LogStatus::Writer if writer.halted && matches!(local.store.logs.frozen_at(&local.id), Ok(Some(_))) => {
             "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
                 .to_owned()
@@ -72,11 +72,21 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
         LogStatus::Writer if writer.halted => "halted: another process has changed the anti-rollback fence".to_owned(),
         LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
         LogStatus::Writer => match local.state.operators.waiting(local.now()) {
-            Some(word) => format!(
+            Some(approval) => format!(
                 "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
-                word.uid, word.reason
+                approval.uid, approval.reason
             ),
             None => "closed: asking peers for the newest head of this log".to_owned(),
         },
-    })
+    };
+
+    SigningStatus::Stopped(reason)
+}
+
+/// A hub's domain, or its id if the roster does not list it.
+fn format_hub_name(local: &LocalLog, hub: &HubId) -> String {
+    match local.membership.snapshot().roster.hub(hub) {
+        Some(entry) => entry.domain.clone(),
+        None => hub.to_string(),
+    }
 }

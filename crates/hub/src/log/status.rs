@@ -99,8 +99,8 @@ impl LogState {
     }
 
     /// Sets the status.
-    pub fn set(&self, standing: LogStatus) {
-        *self.standing.lock() = standing;
+    pub fn set(&self, status: LogStatus) {
+        *self.standing.lock() = status;
     }
 }
 

@@ -24,6 +24,9 @@ const CLASS: WithdrawReason = WithdrawReason::Error;
 /// Builds the leaf that supersedes `target`. `None` without the target's opening.
 pub(crate) fn leaf(store: &Store, maker: &LeafMaker<'_>, target: &LeafRef) -> Result<Option<NewLeaf>, StoreError> {
     let Some(Opening { r: secret, .. }) = store.logs.opening(&target.log, target.index)? else { return Ok(None) };
+
+    // The blindings are derived instead of random, so that a holder of the view can rebuild and recognise this
+    // leaf.
     let blinding = |number: u8| Blinding::new(domain::WITHDRAW.digest(&[secret.as_bytes(), REASON, &[number]]));
 
     let share = WithdrawShare {

@@ -16,7 +16,7 @@ use crate::error::ServiceError;
 pub const CONSOLE_USER_BIT: u32 = 1 << 31;
 
 /// Seconds within which the second approval must follow.
-const WORD_LIFE_S: u64 = 600;
+const APPROVAL_LIFE_S: u64 = 600;
 
 crate::states! {
     /// How somebody has proved who they are.
@@ -42,11 +42,13 @@ impl SecondPersonRule {
 
     /// Fails unless the sign-in method [counts](Self::counts).
     pub fn check(self, method: SignInMethod) -> Result<(), ServiceError> {
-        let refusal = || {
-            ServiceError::usage("the two-person rule counts only people who signed in by OIDC or certificate")
-                .hint("sign in to the console in one of these ways; `second_person` in [policy] requires it")
-        };
-        self.counts(method).then_some(()).ok_or_else(refusal)
+        if !self.counts(method) {
+            return Err(ServiceError::usage(
+                "the two-person rule counts only people who signed in by OIDC or certificate",
+            )
+            .hint("sign in to the console in one of these ways; `second_person` in [policy] requires it"));
+        }
+        Ok(())
     }
 }
 
@@ -84,26 +86,29 @@ pub struct TwoPersonRule(Mutex<Option<OperatorApproval>>);
 
 impl TwoPersonRule {
     /// Records an approval. A second one by the same user only replaces the first.
-    pub fn say(&self, word: OperatorApproval) -> TwoPersonOutcome {
-        let mut held = self.0.lock();
-        match held.take().filter(|first| counts(first, word.at) && first.uid != word.uid && first.about == word.about) {
-            Some(first) => TwoPersonOutcome::Both { first },
-            None => {
-                let until = UnixSeconds(word.at.0.saturating_add(WORD_LIFE_S));
-                *held = Some(word);
-                TwoPersonOutcome::First { until }
-            }
+    pub fn say(&self, approval: OperatorApproval) -> TwoPersonOutcome {
+        let mut pending = self.0.lock();
+        if let Some(first) = pending.take()
+            && counts(&first, approval.at)
+            && first.uid != approval.uid
+            && first.about == approval.about
+        {
+            return TwoPersonOutcome::Both { first };
         }
+
+        let until = UnixSeconds(approval.at.0.saturating_add(APPROVAL_LIFE_S));
+        *pending = Some(approval);
+        TwoPersonOutcome::First { until }
     }
 
     /// The first approval, if it waits for a second.
     pub fn waiting(&self, now: UnixSeconds) -> Option<OperatorApproval> {
-        self.0.lock().clone().filter(|word| counts(word, now))
+        self.0.lock().clone().filter(|approval| counts(approval, now))
     }
 }
 
-fn counts(word: &OperatorApproval, now: UnixSeconds) -> bool {
-    now.0.saturating_sub(word.at.0) <= WORD_LIFE_S
+fn counts(approval: &OperatorApproval, now: UnixSeconds) -> bool {
+    now.0.saturating_sub(approval.at.0) <= APPROVAL_LIFE_S
 }
 
 #[cfg(test)]

@@ -65,26 +65,33 @@ impl RetentionService {
         let now = self.publisher.log.now();
         let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
         self.schedule_reviewed(now)?;
-        let due = |limit| {
-            let names = store.cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
-            Ok::<Vec<_>, StoreError>(names.filter(|name| parse(name).is_none_or(|(time, _)| time <= now)).collect())
-        };
-        if due(1)?.is_empty() {
+
+        // Usually nothing is due, which the first row of the schedule shows.
+        if self.load_due_rows(now, 1)?.is_empty() {
             return Ok(has_more);
         }
-        let due = due(BATCH)?;
+
+        let due = self.load_due_rows(now, BATCH)?;
         let objects: BTreeSet<ObjectUuid> = due.iter().filter_map(|name| Some(parse(name)?.1)).collect();
-        let again = self.destroy_expired(&objects, now).unwrap_or_else(|error| {
+        let to_retry = self.destroy_expired(&objects, now).unwrap_or_else(|error| {
             tracing::error!(%error, objects = objects.len(), "expired objects are not destroyed yet");
             objects
         });
-        for uuid in again {
+
+        for uuid in to_retry {
             // Add jitter, so that an object that always fails does not keep blocking the same batch.
-            let spread = uuid.0.last().map_or(0, |byte| u64::from(*byte) % 16);
-            self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - spread))?;
+            let jitter = uuid.0.last().map_or(0, |byte| u64::from(*byte) % 16);
+            self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - jitter))?;
         }
+
         store.cursors.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))?;
         Ok(true)
+    }
+
+    /// The names of the due or malformed rows among the first `limit` of the schedule.
+    fn load_due_rows(&self, now: UnixSeconds, limit: usize) -> Result<Vec<String>, StoreError> {
+        let names = self.publisher.store.cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
+        Ok(names.filter(|name| parse(name).is_none_or(|(time, _)| time <= now)).collect())
     }
 
     fn schedule(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
@@ -92,8 +99,12 @@ impl RetentionService {
     }
 
     fn schedule_record(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        let time = record.retain_until.filter(|_| record.data_key.is_some());
-        time.map_or(Ok(()), |time| self.schedule(&record.object.uuid, time))
+        if record.data_key.is_some()
+            && let Some(time) = record.retain_until
+        {
+            self.schedule(&record.object.uuid, time)?;
+        }
+        Ok(())
     }
 
     fn schedule_stored(&self, changes: &[Change]) -> Result<(), StoreError> {
@@ -107,6 +118,7 @@ impl RetentionService {
         if reviewed.is_some_and(|last| now.0.abs_diff(last.0) < RETRY_S) {
             return Ok(());
         }
+
         for (_, case) in review::cases(&self.publisher.review)? {
             if let ReviewQueueCase::Received(case) = case {
                 let records = self.publisher.store.catalog.object_records(&case.object.uuid)?;
@@ -117,36 +129,44 @@ impl RetentionService {
         Ok(())
     }
 
-    /// Returns the objects that have to be tried again, such as those that a legal hold keeps.
+    /// Destroys the expired versions of `objects`. Returns the objects to try again, because of an error or a legal
+    /// hold.
     fn destroy_expired(
         &self,
         objects: &BTreeSet<ObjectUuid>,
         now: UnixSeconds,
     ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let mut expired = Vec::new();
-        let mut again = BTreeSet::new();
+        let mut to_retry = BTreeSet::new();
         for uuid in objects {
             let mut records = self.publisher.store.catalog.object_records(uuid)?;
-            let with_earlier = match self.end_own(uuid, now) {
-                Ok(with_earlier) => with_earlier,
+            let includes_earlier = match self.end_own(uuid, now) {
+                Ok(includes_earlier) => includes_earlier,
                 Err(error) => {
                     tracing::warn!(object = uuid.hyphenated(), %error, "an expired object is not destroyed yet");
-                    again.insert(*uuid);
+                    to_retry.insert(*uuid);
                     continue;
                 }
             };
+
+            // A record without a data key is destroyed already.
             records.retain(|record| {
-                let is_covered = with_earlier && record.origin == self.publisher.me;
+                let is_covered = includes_earlier && record.origin == self.publisher.me;
                 record.data_key.is_some() && (is_covered || is_expired(record, now))
             });
             expired.extend(records);
         }
+
         // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
         expired.iter().try_for_each(|record| self.withdrawals.hide(record))?;
         let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
-        let held = expired.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, DestructionOutcome::Held(_)));
-        again.extend(held.map(|(record, _)| record.object.uuid));
-        Ok(again)
+
+        for (record, outcome) in expired.iter().zip(outcomes) {
+            if matches!(outcome, DestructionOutcome::Held(_)) {
+                to_retry.insert(record.object.uuid);
+            }
+        }
+        Ok(to_retry)
     }
 
     /// Handles the expiry of the current version of this hub's own object. Returns whether earlier versions must be destroyed too.
@@ -160,37 +180,49 @@ impl RetentionService {
         let Some(current) = current.filter(|record| record.origin == publisher.me && is_expired(record, now)) else {
             return Ok(false);
         };
+
         // An imported object is destroyed whole, like a received one. Its origin republishes the rest.
         if publisher.catalog.is_imported(uuid)? {
             return Ok(false);
         }
-        let has_passed = |time: Option<UnixSeconds>| time.is_some_and(|time| time <= now);
+
         let Some(summary) = publisher.catalog.summary(&current)? else { return Ok(false) };
-        if !has_passed(summary.classes.get(summary.container).and_then(|class| class.destroy_by)) {
-            let rest = revise::prepare(publisher, uuid, |_, unit| match has_passed(unit.marking.destroy_by) {
-                true => UnitEdit::Remove,
-                false => UnitEdit::Keep,
-            });
-            if let Err(error) = rest.and_then(|rest| rest.publish(publisher, None)) {
-                // Keep the object and retry: it is the only copy of the rest, and policy hides the expired units meanwhile.
-                if error.kind != ErrorKind::Invalid {
-                    return Err(error);
-                }
-                let object = uuid.hyphenated();
-                tracing::warn!(object, %error, "a part of an object has expired, and the rest cannot be published again");
-                return Ok(false);
-            }
-        }
-        let outlives = |record: &ObjectRecord| {
-            record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
-        };
-        if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives) {
+        let container_deadline = summary.classes.get(summary.container).and_then(|class| class.destroy_by);
+        let is_wholly_expired = container_deadline.is_some_and(|time| time <= now);
+        if !is_wholly_expired && !self.republish_unexpired_units(uuid, now)? {
             return Ok(false);
         }
+
+        let outlives_current = |record: &ObjectRecord| {
+            record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
+        };
+        if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives_current) {
+            return Ok(false);
+        }
+
         let reason = "its destroy-by time has passed";
-        let order = LocalWithdrawalRequest::new(*uuid, Class::SourceProtection, reason, "retention");
-        self.withdrawals.withdraw_up_to(&order, current.object.version)?;
+        let request = LocalWithdrawalRequest::new(*uuid, Class::SourceProtection, reason, "retention");
+        self.withdrawals.withdraw_up_to(&request, current.object.version)?;
         Ok(true)
+    }
+
+    /// Publishes a new version without the expired units. Returns false if that is refused for good.
+    fn republish_unexpired_units(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
+        let revision = revise::prepare(&self.publisher, uuid, |_, unit| match unit.marking.destroy_by {
+            Some(time) if time <= now => UnitEdit::Remove,
+            _ => UnitEdit::Keep,
+        });
+
+        match revision.and_then(|revision| revision.publish(&self.publisher, None)) {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind == ErrorKind::Invalid => {
+                let object = uuid.hyphenated();
+                tracing::warn!(object, %error, "a part of an object has expired, and the rest cannot be published again");
+                Ok(false)
+            }
+            // Keep the object and retry: it is the only copy of the rest, and policy hides the expired units meanwhile.
+            Err(error) => Err(error),
+        }
     }
 }
 

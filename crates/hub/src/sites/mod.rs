@@ -63,6 +63,8 @@ impl SiteDeclarationService {
         Ok(recipients.iter().filter_map(|id| membership.roster.hub(id)).map(|hub| hub.country.to_string()).collect())
     }
 
+    /// Applies `change` to the declared sites, validates the result, and publishes it as the next version of the
+    /// declaration. Returns the hubs that receive it.
     fn change(
         &self,
         change: impl FnOnce(&BTreeSet<String>) -> Result<BTreeSet<String>, ServiceError>,
@@ -70,24 +72,28 @@ impl SiteDeclarationService {
         let _changing = self.changing.lock();
         let publisher = &self.publisher;
         self.check_ready()?;
+
         publisher.benign.reload_declarations()?;
         let current = publisher.benign.own_declaration();
-        let sites =
-            Vec::from_iter(change(&current.iter().flat_map(|it| &it.sites).map(ToString::to_string).collect())?);
+        let current_sites =
+            current.iter().flat_map(|declaration| &declaration.sites).map(ToString::to_string).collect();
+        let sites = Vec::from_iter(change(&current_sites)?);
 
         let country = publisher.membership.snapshot().roster.hub(&publisher.me).ok_or(PublishError::NotListed)?.country;
         let mut checker = SiteChecker::new(country);
         for site in &sites {
-            let checked = checker.check(&Observable::read(site));
-            checked.map_err(|error| {
-                ServiceError::usage(format!("cannot declare `{site}`: {error}"))
-                    .hint("nothing was changed; `cresset benign add` guards a value at this hub alone")
-            })?;
+            if let Err(error) = checker.check(&Observable::read(site)) {
+                return Err(ServiceError::usage(format!("cannot declare `{site}`: {error}"))
+                    .hint("nothing was changed; `cresset benign add` guards a value at this hub alone"));
+            }
         }
 
-        let current = current.map(|declaration| declaration.record.object);
-        let uuid = current.map_or_else(declaration::new_uuid, |object| object.uuid);
-        let version = current.map_or(0, |object| object.version.0 + VERSION_STEP).max(publisher.log.now().0);
+        // The version is the current time, but has to grow even with two changes in one second.
+        let (uuid, lowest_version) = match current {
+            Some(current) => (current.record.object.uuid, current.record.object.version.0 + VERSION_STEP),
+            None => (declaration::new_uuid(), 0),
+        };
+        let version = lowest_version.max(publisher.log.now().0);
         self.release(ParsedObject { object: declaration::object(uuid, version, &sites), warnings: Vec::new() })
     }
 
@@ -111,18 +117,20 @@ impl SiteDeclarationService {
     }
 
     fn release(&self, parsed: ParsedObject) -> Result<Vec<HubId>, ServiceError> {
-        let order = PublishParameters::default();
-        let mut plans = publish::plan_as_marked(&self.publisher, parsed, &order)?;
+        let parameters = PublishParameters::default();
+        let mut plans = publish::plan_as_marked(&self.publisher, parsed, &parameters)?;
         plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
         let views = plans.iter().flat_map(|planned| &planned.plan.views);
         let recipients = views.flat_map(|view| &view.hubs).copied().collect();
-        match publish::execute(&self.publisher, plans, &order).pop() {
+
+        match publish::execute(&self.publisher, plans, &parameters).pop() {
             Some(ExecutionOutcome::Published(published)) if !is_kept(&published.answer) => {
                 return Err(ServiceError::busy());
             }
             Some(ExecutionOutcome::Refused(_, error)) => return Err(error.into()),
             _ => {}
         }
+
         self.publisher.benign.reload_declarations()?;
         Ok(recipients)
     }
@@ -146,7 +154,7 @@ impl SiteDeclarationService {
         loop {
             tokio::time::sleep(RESEND_PERIOD).await;
             let state = Some((
-                publisher.benign.own_declaration().map(|it| it.record.object.version),
+                publisher.benign.own_declaration().map(|own| own.record.object.version),
                 publish::recipients(&publisher.membership.snapshot(), &publisher.me),
                 publisher.release_rules(),
             ));

@@ -174,6 +174,7 @@ impl DataDir {
             [] => Vec::new(),
             known => codec::decode(known, bundle::SUSPENSIONS_BYTES_MAX)?,
         };
+
         past_suspensions::add(&mut all, new);
         let bytes = codec::encode(&all);
         // Even stolen officer keys would take years to fill this; when it is full, the oldest are kept.
@@ -195,8 +196,8 @@ impl DataDir {
     }
 
     /// Stores the request to leave the consortium.
-    pub fn set_leaving(&self, order: &LeaveDecision) -> Result<(), DataDirError> {
-        self.roster.write(LEAVING, &codec::encode(order))
+    pub fn set_leaving(&self, decision: &LeaveDecision) -> Result<(), DataDirError> {
+        self.roster.write(LEAVING, &codec::encode(decision))
     }
 
     /// This hub's certificates.
@@ -205,9 +206,12 @@ impl DataDir {
         let bytes = self.roster.read("certificates.cbor", CERTIFICATES_BYTES_MAX)?;
         let chain: Vec<CertificateDer> = codec::decode(&bytes, CERTIFICATES_BYTES_MAX)?;
         let mut chain: Vec<Vec<u8>> = chain.into_iter().map(|der| der.0).collect();
-        let root = chain.pop().filter(|_| !chain.is_empty());
-        let root = root.ok_or(DataDirError::Damaged { path, what: "a certificate chain" })?;
-        Ok(HubCertificates { chain, root })
+
+        // The root comes last, after at least one other certificate.
+        match chain.pop() {
+            Some(root) if !chain.is_empty() => Ok(HubCertificates { chain, root }),
+            _ => Err(DataDirError::Damaged { path, what: "a certificate chain" }),
+        }
     }
 
     /// Stores the certificates of a welcome bundle: leaf, issuing CA, root.
@@ -273,6 +277,7 @@ impl DataDir {
             self.keys.write(&format!("manifest-{generation}.cbor"), before.bytes())?;
             self.set_manifest(next)?;
         }
+
         // The other requests are obsolete. Delete the adopted one last, so that these steps are repeated after a crash.
         let adopted = next_manifest_name(&LogManifest::log_id(next));
         let others = self.next_manifest_names()?.into_iter().filter(|name| *name != adopted);
@@ -315,9 +320,11 @@ impl DataDir {
             let period = number.parse().map(KeyPeriod);
             let period =
                 period.map_err(|_| DataDirError::Damaged { path: self.keys.path(&name), what: "a key period" })?;
+
             let secret = keys.unwrap(wrapping, &wrap_context(period), &self.keys.read(&name, WRAPPED_BYTES_MAX)?)?;
             out.push((period, EncryptionKeyPair::from_secret_bytes(&secret)?));
         }
+
         out.sort_by_key(|(period, _)| *period);
         Ok(out)
     }
@@ -372,6 +379,7 @@ impl DataDir {
         let Some(stored) = self.keys.decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? else {
             return Ok(Vec::new());
         };
+
         let key = keys.unwrap(&wrapping_key()?, &groups_context(), &stored.key)?;
         let damaged = |_| DataDirError::Damaged { path, what: "group documents" };
         let documents =

@@ -100,9 +100,10 @@ impl StateDirectory {
             (None, None) => (None, false),
             (content, _) => (content, true),
         };
+
         // After a migration or an upgrade, the secret may be in the wrong place for this back end.
         let must_move = is_file == self.is_shared() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
-        if let Some(secret) = secret.as_ref().filter(|_| must_move) {
+        if must_move && let Some(secret) = &secret {
             self.write_secret(name, secret)?;
         }
         Ok(secret)
@@ -116,6 +117,7 @@ impl StateDirectory {
             store.cursors.set_cursor(&row, secret).map_err(self.failed(name))?;
             return self.remove(name);
         }
+
         self.write(name, secret)?;
         store.cursors.change_cursors([(row, None)]).map_err(self.failed(name))
     }
@@ -162,6 +164,7 @@ impl StateDirectory {
             let prefix = format!("{folder}/");
             return Ok(files.list(&prefix)?.into_iter().map(|(mut name, _)| name.split_off(prefix.len())).collect());
         }
+
         let entries = fs::read_dir(&self.path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let files = entries.map_err(at(&self.path))?.into_iter().filter(|entry| !entry.path().is_dir());
         Ok(files.filter_map(|entry| entry.file_name().into_string().ok()).collect())
@@ -187,6 +190,7 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
         ErrorKind::NotFound => DataDirError::Missing { path: path.to_owned() },
         _ => at(path)(error),
     })?;
+
     let mut bytes = Vec::new();
     std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(at(path))?;
     if bytes.len() > bytes_max {
@@ -202,11 +206,13 @@ pub fn create_private(directory: &Path) -> Result<(), DataDirError> {
 
 /// Replaces a file atomically and durably: a crash leaves the old content or the new.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
-    let beside = path.with_extension("new");
+    let temporary = path.with_extension("new");
     let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&beside).map_err(at(&beside))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&beside))?;
-    fs::rename(&beside, path).map_err(at(path))?;
+    let mut file =
+        options.write(true).create(true).truncate(true).mode(0o600).open(&temporary).map_err(at(&temporary))?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&temporary))?;
+
+    fs::rename(&temporary, path).map_err(at(path))?;
     let folder = path.parent().unwrap_or(Path::new("."));
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
 }

@@ -7,13 +7,17 @@ use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody}
 /// Adds newly accepted suspensions. Per officer and hub, only the first and last within 30 days are kept: an officer may change the
 /// end time repeatedly, and a stolen key must not fill the disk.
 pub(super) fn add(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
-    for one in new {
-        let Some(body) = body(one).filter(|_| !all.contains(one)) else { continue };
-        let close: Vec<usize> =
-            (0..).zip(all.iter()).filter(|(_, known)| is_close(known, &body)).map(|(at, _)| at).collect();
-        match close.as_slice() {
-            [_, .., last] => all.get_mut(*last).into_iter().for_each(|last| last.clone_from(one)),
-            _ => all.push(one.clone()),
+    for suspension in new {
+        let Some(body) = body(suspension) else { continue };
+        if all.contains(suspension) {
+            continue;
+        }
+
+        let mut after_first = all.iter_mut().filter(|known| is_close(known, &body));
+        after_first.next();
+        match after_first.next_back() {
+            Some(last) => last.clone_from(suspension),
+            None => all.push(suspension.clone()),
         }
     }
 }

@@ -34,15 +34,22 @@ impl StandbyKeySync {
         let local = SoftwareKeys::new(config);
         let folder = folder(backend, config);
         let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
+
         // File times are unreliable, since copying renews them. Only after a token change or a restore can this disk be newer.
         let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
-        stored.as_ref().map(|snapshot| local.apply(snapshot, keep_newer)).transpose()?;
+        if let Some(snapshot) = &stored {
+            local.apply(snapshot, keep_newer)?;
+        }
         Ok(Some(Self { local, folder, stored: Mutex::new(stored) }))
     }
 
     /// Deletes the snapshot because this disk has or will get newer keys. If the snapshot is newer, its keys are restored first.
     pub fn discard(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
-        let Some(folder) = backend.lease().map(|_| folder(backend, config)) else { return Ok(()) };
+        if backend.lease().is_none() {
+            return Ok(());
+        }
+
+        let folder = folder(backend, config);
         if let Some(snapshot) = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)? {
             SoftwareKeys::new(config).restore(&snapshot)?;
         }

@@ -76,27 +76,31 @@ impl SoftwareKeys {
         self.apply(snapshot, true)
     }
 
-    /// Like [`Self::restore`], but ignores the files' times unless `keep_newer` is set.
+    /// Writes the key files of a snapshot, and returns how many changed. With `keep_newer`, a directory is left
+    /// alone if one of its keys is newer than the snapshot.
     pub(super) fn apply(&self, snapshot: &KeySnapshot, keep_newer: bool) -> Result<usize, DataDirError> {
         let Some(taken) = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(snapshot.taken.0)) else {
             return Ok(0);
         };
-        let is_newer = |path: &PathBuf| {
-            let modified = fs::metadata(path).and_then(|file| file.modified());
-            modified.is_ok_and(|modified| modified.duration_since(taken).is_ok_and(|later| later.as_secs() > 0))
-        };
+
         let mut written = 0;
         for (folder, directory) in self.folders() {
-            if keep_newer && key_files(directory)?.values().any(is_newer) {
+            if keep_newer && key_files(directory)?.values().any(|path| is_modified_after(path, taken)) {
                 continue;
             }
+
             for (name, content) in snapshot.files_of(folder) {
                 let path = directory.join(name);
                 match fs::read(&path) {
-                    Ok(there) if there == content => continue,
-                    Ok(there) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &there)?,
+                    Ok(existing) if existing == content => continue,
+
+                    // This may be the only copy of another key, so it is kept under a new name.
+                    Ok(existing) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?,
                     Err(_) => create_private(directory)?,
                 }
+
+                // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
+                // applied.
                 write(&path, content)?;
                 File::open(&path).and_then(|file| file.set_modified(taken)).map_err(at(&path))?;
                 written += 1;
@@ -114,10 +118,16 @@ impl SoftwareKeys {
 impl KeySnapshot {
     fn files_of<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         self.files.iter().filter_map(move |(path, content)| {
-            let (_, name) = path.split_once('/').filter(|(of, name)| *of == folder && is_key_file(name))?;
+            let (_, name) = path.split_once('/').filter(|(parent, name)| *parent == folder && is_key_file(name))?;
             Some((name, content.as_slice()))
         })
     }
+}
+
+/// Whether a file was modified at least a second after `time`.
+fn is_modified_after(path: &Path, time: SystemTime) -> bool {
+    let Ok(modified) = fs::metadata(path).and_then(|file| file.modified()) else { return false };
+    modified.duration_since(time).is_ok_and(|later| later.as_secs() > 0)
 }
 
 fn is_key_file(name: &str) -> bool {

@@ -27,6 +27,7 @@ impl DataSubjectService {
         if store.cursors.cursor(RESTORED_VALUES)?.is_none() {
             return Ok(());
         }
+
         self.search_items(&self.publisher.suppressions.erased_values(), &mut |item| Ok(!self.is_held(&item)?))?;
         store.keys.purge_deleted_rows()?;
         Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
@@ -34,7 +35,8 @@ impl DataSubjectService {
 
     pub(super) fn is_held(&self, item: &SubjectDataItem) -> Result<bool, StoreError> {
         let object = item.object.as_ref().and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
-        Ok(object.map_or(Ok(None), |uuid| self.withdrawals.legal_hold(&uuid))?.is_some())
+        let Some(uuid) = object else { return Ok(false) };
+        Ok(self.withdrawals.legal_hold(&uuid)?.is_some())
     }
 
     pub(super) fn search_datasets(
@@ -43,6 +45,7 @@ impl DataSubjectService {
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
         self.features().try_for_each(|feature| feature.search(needle, visit))?;
+
         for DatasetDeclaration { name, key, .. } in
             declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
         {
@@ -71,6 +74,7 @@ impl DataSubjectService {
                 _ => {}
             }
         }
+
         findings.unseen.extend(self.unattached_datasets().iter().map(|dataset| dataset.declaration().name.to_owned()));
         Ok(())
     }
@@ -88,6 +92,7 @@ impl DataSubjectService {
             while let Some(from) = next {
                 let rows = self.publisher.store.cursors.cursors_from(&prefix, &from, PAGE + 1)?;
                 next = rows.get(PAGE).map(|(name, _)| name.clone());
+
                 let hits =
                     rows.iter().take(PAGE).filter(|(name, row)| needle.is_in(name) || needle.is_in_document(row));
                 found.extend(hits.map(|(name, _)| format!("{prefix}{name}")));

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectStatus;
 
 use super::DataSubjectService;
-use super::received::CopyErasureOutcome;
+use super::received::{CopyErasureOutcome, ErasureTrigger};
 use crate::catalog::ownership::is_redacted_here;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
@@ -41,6 +41,7 @@ impl DataSubjectService {
     pub(super) fn erase_arrivals_since_search(&self, value: &str) -> Result<(), ServiceError> {
         let key = self.search_key(value);
         let Some(after) = self.searches.get(&key) else { return Ok(()) };
+
         let end = self.publisher.catalog.head()?;
         for page in self.publisher.catalog.feed(after, CHANGES_PAGE) {
             let page = page?;
@@ -49,6 +50,7 @@ impl DataSubjectService {
                 break;
             }
         }
+
         self.searches.invalidate(&key);
         Ok(())
     }
@@ -56,9 +58,13 @@ impl DataSubjectService {
     /// Erases listed values from objects that were admitted before the listing, such as those restored from a backup.
     fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let needle = self.publisher.suppressions.erased_values();
-        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored && !needle.is_empty());
-        for record in stored.map(|change| &change.record).filter(|it| it.standing == ObjectStatus::Admitted) {
-            if let Some(outcome) = self.erase_copy(&record.object, &needle, false)? {
+        if needle.is_empty() {
+            return Ok(());
+        }
+
+        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        for record in stored.filter(|record| record.standing == ObjectStatus::Admitted) {
+            if let Some(outcome) = self.erase_copy(&record.object, &needle, ErasureTrigger::Automatic)? {
                 let object = record.object.uuid.hyphenated();
                 let is_whole = matches!(outcome, CopyErasureOutcome::Whole(_));
                 tracing::warn!(object, is_whole, "removed an erased value from a received object");
@@ -89,8 +95,8 @@ impl DataSubjectService {
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
                 let reason = "a later version has a stricter marking, and cannot be published";
-                let order = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, reason, "a stricter version");
-                match self.withdrawals.withdraw_up_to(&order, ObjectVersion(u64::from_be_bytes(version))) {
+                let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, reason, "a stricter version");
+                match self.withdrawals.withdraw_up_to(&request, ObjectVersion(u64::from_be_bytes(version))) {
                     Err(error) if error.kind != ErrorKind::NotFound => return Err(error),
                     _ => tracing::warn!(
                         object = name,
@@ -98,6 +104,7 @@ impl DataSubjectService {
                     ),
                 }
             }
+
             store.cursors.remove_cursor(&format!("{OUTDATED}{name}"))?;
         }
         Ok(())

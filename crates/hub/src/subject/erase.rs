@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::received::CopyErasureOutcome;
+use super::received::{CopyErasureOutcome, ErasureTrigger};
 use super::{
     DataSubjectService, ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem,
     SubjectEraseRequest, SubjectValueMatcher,
@@ -22,10 +22,12 @@ const REPLACEMENT_BYTES_MAX: usize = 2_048;
 impl RemainderAction {
     pub(super) fn check(&self, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
         match self {
-            Self::Replace(with) if with.trim().is_empty() || with.len() > REPLACEMENT_BYTES_MAX => {
+            Self::Replace(replacement)
+                if replacement.trim().is_empty() || replacement.len() > REPLACEMENT_BYTES_MAX =>
+            {
                 Err(ServiceError::usage(format!("the correct value must have 1 to {REPLACEMENT_BYTES_MAX} bytes")))
             }
-            Self::Replace(with) if needle.is_in(with) => {
+            Self::Replace(replacement) if needle.is_in(replacement) => {
                 Err(ServiceError::usage("the correct value contains the wrong one").hint("give more of the wrong text"))
             }
             _ => Ok(()),
@@ -34,42 +36,65 @@ impl RemainderAction {
 }
 
 impl DataSubjectService {
-    /// Erases the value from the objects and items of a request, for the Unix user `by`. It can be repeated after an error.
-    pub fn erase(&self, request: &SubjectEraseRequest, by: u32) -> Result<ErasureReport, ServiceError> {
+    /// Erases the value from the objects and items of a request, for the Unix user `user`. It can be repeated after an error.
+    pub fn erase(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
         request.rest.check(&needle)?;
         check_reason(&request.reason, &needle)?;
         let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
         let objects = request.objects.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let mut erasure = ErasureReport::default();
+
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         if !is_correction {
             // Suppress the value first, so that its source cannot send it again during the erasure.
             let _intake = self.intake.lock();
             self.publisher.suppressions.suppress_value(&request.value, true)?;
         }
-        let chosen: BTreeSet<_> = request.items.iter().map(SubjectDataItem::key).collect();
-        if !request.items.is_empty() {
-            self.search_items(&needle, &mut |item| {
-                if !chosen.contains(&item.key()) {
-                    return Ok(false);
-                }
-                let is_held = self.is_held(&item)?;
-                if is_held { &mut erasure.held_items } else { &mut erasure.items }.push(item);
-                Ok(!is_held)
-            })?;
-            self.publisher.store.keys.purge_deleted_rows()?;
-        }
+
+        let mut report = ErasureReport::default();
+        self.erase_items(&request.items, &needle, &mut report)?;
         for uuid in objects {
-            erasure.objects.push(self.erase_object(&uuid, &needle, request, by)?);
+            report.objects.push(self.erase_object(&uuid, &needle, request, user)?);
         }
+
         if !is_correction {
             self.erase_arrivals_since_search(&request.value)?;
-        }
-        if is_correction && erasure.objects.iter().any(|object| object.withdrawn) {
+        } else if report.objects.iter().any(|object| object.withdrawn) {
+            // A wrong value is suppressed only once a correction has succeeded.
             self.publisher.suppressions.suppress_value(&request.value, false)?;
         }
-        Ok(erasure)
+        Ok(report)
+    }
+
+    /// Erases the chosen items that are not stored objects, except those under a legal hold.
+    fn erase_items(
+        &self,
+        items: &BTreeSet<SubjectDataItem>,
+        needle: &SubjectValueMatcher,
+        report: &mut ErasureReport,
+    ) -> Result<(), ServiceError> {
+        if items.is_empty() {
+            return Ok(());
+        }
+
+        // The search erases each item for which the visitor returns true.
+        let chosen: BTreeSet<_> = items.iter().map(SubjectDataItem::key).collect();
+        self.search_items(needle, &mut |item| {
+            if !chosen.contains(&item.key()) {
+                return Ok(false);
+            }
+            if self.is_held(&item)? {
+                report.held_items.push(item);
+                return Ok(false);
+            }
+
+            report.items.push(item);
+            Ok(true)
+        })?;
+
+        // Deleted rows would otherwise stay in the database's files.
+        self.publisher.store.keys.purge_deleted_rows()?;
+        Ok(())
     }
 
     /// Lets an erased or corrected value be published and received again.
@@ -82,52 +107,90 @@ impl DataSubjectService {
         }
     }
 
+    /// Erases or corrects the value in one object. Own versions are withdrawn and destroyed, after the rest is
+    /// republished if the request asks for that. Received copies are redacted or destroyed.
     fn erase_object(
         &self,
         uuid: &ObjectUuid,
         needle: &SubjectValueMatcher,
         request: &SubjectEraseRequest,
-        by: u32,
+        user: u32,
     ) -> Result<ErasedObject, ServiceError> {
         let publisher = &*self.publisher;
+        let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         let mut erased = ErasedObject { uuid: uuid.hyphenated(), ..ErasedObject::default() };
+
         let hits = self.hits(uuid, needle, &mut 0)?;
         let is_served = self.is_served(uuid, &hits)?;
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me);
+
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
             // Republish before withdrawing, so that the rest is never lost and no MISP server permanently deletes the event in
             // between.
-            let republished =
-                if is_served { self.republish(uuid, needle, &request.rest, by, &mut erased) } else { Ok(()) };
-            match republished {
-                Ok(()) => {}
-                Err(error) if error.kind == ErrorKind::Invalid => erased.obstacle = Some(error.message),
-                Err(error) => return Err(error),
-            }
-            if erased.obstacle.is_some() && matches!(request.rest, RemainderAction::Replace(_)) {
+            if is_served && let Err(error) = self.republish(uuid, needle, &request.rest, user, &mut erased) {
+                if error.kind != ErrorKind::Invalid {
+                    return Err(error);
+                }
+                erased.obstacle = Some(error.message);
+
                 // A failed correction must not destroy the object.
-                return Ok(erased);
+                if is_correction {
+                    return Ok(erased);
+                }
             }
-            let order = LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {by}"));
-            self.withdrawals.withdraw_up_to(&order, self.last_possible_holder(uuid, newest)?)?;
+
+            let withdrawal =
+                LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {user}"));
+            self.withdrawals.withdraw_up_to(&withdrawal, self.last_possible_holder(uuid, newest)?)?;
             erased.withdrawn = true;
-            let mut doomed = publisher.store.catalog.object_records(uuid)?;
-            doomed.retain(|it| it.origin == publisher.me && it.object.version <= newest && it.data_key.is_some());
-            doomed.iter().try_for_each(|record| self.withdrawals.hide(record))?;
-            for (record, outcome) in doomed.iter().zip(self.withdrawals.destroy(&doomed, EraseCause::DataSubject)?) {
-                erased.note_destruction(record, outcome);
-            }
+            self.destroy_own_versions(uuid, newest, &mut erased)?;
         }
+
         // Only its owner corrects an object.
-        for record in received.iter().filter(|_| !matches!(request.rest, RemainderAction::Replace(_))) {
-            match self.erase_copy(&record.object, needle, true)? {
-                Some(CopyErasureOutcome::Redacted) => drop(erased.redacted.insert(record.object.version.0)),
-                Some(CopyErasureOutcome::Whole(destruction)) => erased.note_destruction(record, destruction),
+        if !is_correction {
+            self.erase_received_copies(&received, needle, &mut erased)?;
+        }
+        Ok(erased)
+    }
+
+    /// Destroys this hub's versions up to `last` now, without waiting for the deadline of their withdrawal.
+    fn destroy_own_versions(
+        &self,
+        uuid: &ObjectUuid,
+        last: ObjectVersion,
+        erased: &mut ErasedObject,
+    ) -> Result<(), ServiceError> {
+        let mut copies = self.publisher.store.catalog.object_records(uuid)?;
+        copies
+            .retain(|copy| copy.origin == self.publisher.me && copy.object.version <= last && copy.data_key.is_some());
+        for copy in &copies {
+            self.withdrawals.hide(copy)?;
+        }
+
+        let outcomes = self.withdrawals.destroy(&copies, EraseCause::DataSubject)?;
+        for (copy, outcome) in copies.iter().zip(outcomes) {
+            erased.note_destruction(copy, outcome);
+        }
+        Ok(())
+    }
+
+    fn erase_received_copies(
+        &self,
+        copies: &[ObjectRecord],
+        needle: &SubjectValueMatcher,
+        erased: &mut ErasedObject,
+    ) -> Result<(), ServiceError> {
+        for copy in copies {
+            match self.erase_copy(&copy.object, needle, ErasureTrigger::Operator)? {
+                Some(CopyErasureOutcome::Redacted) => {
+                    erased.redacted.insert(copy.object.version.0);
+                }
+                Some(CopyErasureOutcome::Whole(destruction)) => erased.note_destruction(copy, destruction),
                 Some(CopyErasureOutcome::Replaced) | None => {}
             }
         }
-        Ok(erased)
+        Ok(())
     }
 
     /// The last version that may have a value which `found_in` has. Versions whose content is lost cannot be searched, so those that
@@ -151,7 +214,7 @@ impl DataSubjectService {
         uuid: &ObjectUuid,
         needle: &SubjectValueMatcher,
         rest: &RemainderAction,
-        by: u32,
+        user: u32,
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
         if self.redeclares_sites(uuid, rest) {
@@ -159,7 +222,7 @@ impl DataSubjectService {
             let declaration = self.publisher.benign.own_declaration();
             erased.republished = declaration.map(|own| (uuid.hyphenated(), own.record.object.version.0));
         } else if let Some(revised) = self.revise(uuid, needle, rest)? {
-            erased.note_rest(revised.publish(&self.publisher, Some(by))?);
+            erased.note_rest(revised.publish(&self.publisher, Some(user))?);
         }
         Ok(())
     }
@@ -171,32 +234,46 @@ impl DataSubjectService {
         needle: &SubjectValueMatcher,
         rest: &RemainderAction,
     ) -> Result<Option<RevisedDocument>, ServiceError> {
-        let publisher = &*self.publisher;
-        let prepare = |method| {
-            if publisher.catalog.is_imported(uuid)? {
-                return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
+        let revised = match rest {
+            RemainderAction::Withdraw => return Ok(None),
+            RemainderAction::Replace(replacement) => {
+                self.edit_current_version(uuid, needle, ErasureMethod::Replace(replacement.trim()))?
             }
-            let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
-            let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
-            let schema = publisher.catalog.formats.schema(&view.share().media_type);
-            let eraser = ValueEraser::new(schema, view.units(), needle, method);
-            drop(view);
-            let revised = revise::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
-            match needle.is_in_document(&revised.document) {
-                true => Err(ServiceError::usage("the value is in a part of the object that this hub cannot edit")),
-                false => Ok(Some(revised)),
-            }
+            RemainderAction::Republish => match self.edit_current_version(uuid, needle, ErasureMethod::Blank) {
+                // Blanking keeps more, so removing is only the fallback. If both fail, the first error is reported.
+                Err(error) if error.kind == ErrorKind::Invalid => {
+                    self.edit_current_version(uuid, needle, ErasureMethod::Remove).map_err(|_| error)?
+                }
+                blanked => blanked?,
+            },
         };
-        match rest {
-            RemainderAction::Withdraw => Ok(None),
-            RemainderAction::Replace(with) => prepare(ErasureMethod::Replace(with.trim())),
-            RemainderAction::Republish => {
-                prepare(ErasureMethod::Blank).or_else(|error: ServiceError| match error.kind {
-                    ErrorKind::Invalid => prepare(ErasureMethod::Remove).map_err(|_| error),
-                    _ => Err(error),
-                })
-            }
+        Ok(Some(revised))
+    }
+
+    /// Builds a document from the current version of an own object, with the value erased by `method`.
+    fn edit_current_version(
+        &self,
+        uuid: &ObjectUuid,
+        needle: &SubjectValueMatcher,
+        method: ErasureMethod<'_>,
+    ) -> Result<RevisedDocument, ServiceError> {
+        let publisher = &*self.publisher;
+        if publisher.catalog.is_imported(uuid)? {
+            return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
         }
+
+        let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
+        let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
+        let schema = publisher.catalog.formats.schema(&view.share().media_type);
+        let eraser = ValueEraser::new(schema, view.units(), needle, method);
+        // The view may be large, and the revision loads the object again.
+        drop(view);
+
+        let revised = revise::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
+        if needle.is_in_document(&revised.document) {
+            return Err(ServiceError::usage("the value is in a part of the object that this hub cannot edit"));
+        }
+        Ok(revised)
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::access::{AccessAction, AccessRecord};
 use crate::error::ServiceError;
+use crate::membership::MembershipSnapshot;
 use crate::publish::history::ReleaseRecord;
 
 /// A step ends after this time, so that the caller can show progress and stop.
@@ -38,45 +39,55 @@ pub(super) struct MatchingVersion {
 }
 
 impl DataSubjectService {
-    /// One step of a search; continue at its `next`.
+    /// Searches the stored objects for a data subject's value, for a few seconds. If the result has `next`,
+    /// the caller continues there. The last step also searches everything that is not an object.
     pub fn find(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
         let store = &self.publisher.store;
         let started = Instant::now();
         request.rest.check(&needle)?;
+
         let mut findings = SubjectSearchResults::default();
         let from = match &request.from {
             Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
             None => {
+                // An erasure that follows also has to cover what arrives from now on.
                 self.searches.insert(self.search_key(&request.value), self.publisher.catalog.head()?);
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
                 ObjectUuid([0; 16])
             }
         };
-        let mut last = None;
+
+        // Records are sorted by UUID. All copies of an object are searched at its first record.
+        let mut last_uuid = None;
         for record in store.objects.objects_from(&from) {
             let uuid = record?.object.uuid;
-            if last != Some(uuid) {
-                if last.is_some() && started.elapsed() >= STEP_TIME {
+            if last_uuid != Some(uuid) {
+                if last_uuid.is_some() && started.elapsed() >= STEP_TIME {
                     findings.next = Some(uuid.hyphenated());
                     break;
                 }
+
                 let hits = self.hits(&uuid, &needle, &mut findings.unreadable)?;
                 findings.objects.extend(self.describe(&hits, &needle, &request.rest)?);
-                last = Some(uuid);
+                last_uuid = Some(uuid);
             }
             findings.searched += 1;
         }
         self.add_readers(&mut findings.objects)?;
+
         if findings.next.is_none() {
             self.search_items(&needle, &mut |item| {
                 findings.items.push(item);
+
+                // Only list the item; `true` would erase it.
                 Ok(false)
             })?;
             findings.unseen = UNSEEN.map(str::to_owned).into();
             self.report_datasets(&needle, &mut findings)?;
             findings.unseen.extend(self.unsearched_attachments()?);
         }
+
         Ok(findings)
     }
 
@@ -90,7 +101,8 @@ impl DataSubjectService {
         Ok((count > 0).then(|| format!("the content of {count} attachment(s), which is not searched: {named}{rest}")))
     }
 
-    /// The stored copies of an object that contain the value, in any status.
+    /// The stored copies of an object that contain the value, in any status. Damaged copies are counted in
+    /// `unreadable`.
     pub(super) fn hits(
         &self,
         uuid: &ObjectUuid,
@@ -98,20 +110,30 @@ impl DataSubjectService {
         unreadable: &mut u64,
     ) -> Result<Vec<MatchingVersion>, ServiceError> {
         let mut hits = Vec::new();
-        for record in
-            self.publisher.store.catalog.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some())
-        {
+        for record in self.publisher.store.catalog.object_records(uuid)? {
+            let is_destroyed = record.data_key.is_none();
             // Internal formats hold no personal data, but could match a short value by chance.
-            if self.publisher.catalog.formats.category(&record.format) == FormatCategory::Internal {
+            if is_destroyed || self.publisher.catalog.formats.category(&record.format) == FormatCategory::Internal {
                 continue;
             }
+
             let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
                 *unreadable += 1;
                 continue;
             };
-            let found = (0u32..).zip(view.units().iter()).filter(|(_, unit)| needle.is_in_unit(unit));
-            let (units, places): (BTreeSet<_>, _) = found.map(|(at, unit)| (at, unit.type_name.clone())).unzip();
-            hits.extend((!units.is_empty()).then_some(MatchingVersion { record, units, places }));
+
+            let mut units = BTreeSet::new();
+            let mut places = BTreeSet::new();
+            for (position, unit) in (0u32..).zip(view.units().iter()) {
+                if needle.is_in_unit(&unit) {
+                    units.insert(position);
+                    places.insert(unit.type_name.clone());
+                }
+            }
+
+            if !units.is_empty() {
+                hits.push(MatchingVersion { record, units, places });
+            }
         }
         Ok(hits)
     }
@@ -121,6 +143,8 @@ impl DataSubjectService {
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }
 
+    /// Reports on the matching copies of one object: where the value is, who got it, and what an erasure would do.
+    /// `None` if `hits` is empty.
     fn describe(
         &self,
         hits: &[MatchingVersion],
@@ -128,17 +152,15 @@ impl DataSubjectService {
         rest: &RemainderAction,
     ) -> Result<Option<SubjectObjectMatch>, ServiceError> {
         let publisher = &*self.publisher;
-        let own = || hits.iter().filter(|hit| hit.record.origin == publisher.me);
-        let Some(MatchingVersion { record, .. }) = own().next().or(hits.first()) else { return Ok(None) };
+        let own_hits: Vec<_> = hits.iter().filter(|hit| hit.record.origin == publisher.me).collect();
+        let Some(MatchingVersion { record, .. }) = own_hits.first().copied().or(hits.first()) else { return Ok(None) };
         let uuid = record.object.uuid;
         let snapshot = publisher.membership.snapshot();
-        let name = |id: &HubId| {
-            snapshot.roster.hub(id).map_or_else(|| id.to_string(), |hub| format!("{} {}", hub.country, hub.domain))
-        };
+
         let mut found = SubjectObjectMatch {
             uuid: uuid.hyphenated(),
             format: record.format.clone(),
-            origin: name(&record.origin),
+            origin: format_hub_name(&snapshot, &record.origin),
             own: record.origin == publisher.me,
             versions: hits.iter().map(|hit| hit.record.object.version.0).collect(),
             served: self.is_served(&uuid, hits)?,
@@ -146,51 +168,80 @@ impl DataSubjectService {
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
             ..SubjectObjectMatch::default()
         };
-        if let Some(newest) = own().map(|hit| hit.record.object.version).max() {
+        if let Some(newest) = own_hits.iter().map(|hit| hit.record.object.version).max() {
             found.derived = publisher.withdrawn_with(&uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect();
         }
-        // For an import, the log and the stored copy number the units differently, so they cannot be matched.
-        let is_imported = found.own && publisher.catalog.is_imported(&uuid)?;
-        for hit in own() {
-            let hubs = match ReleaseRecord::read(publisher, &hit.record.object)?.filter(|_| !is_imported) {
-                Some(first) => {
-                    let mut hubs = BTreeSet::new();
-                    for release in ReleaseRecord::of_history(publisher, &hit.record)?.into_iter().chain([first]) {
-                        let recipients = release.table.recipients.iter().enumerate();
-                        let given = recipients.filter(|(number, _)| !release.given(*number).is_disjoint(&hit.units));
-                        hubs.extend(given.map(|(_, recipient)| recipient.hub));
-                    }
-                    hubs
-                }
-                // Without the record of who got which unit, name too many rather than too few.
-                None => self.withdrawals.recipients(&uuid)?,
-            };
-            found.hubs.extend(hubs.iter().map(name));
+
+        for hub in self.find_receiving_hubs(&uuid, &own_hits)? {
+            found.hubs.insert(format_hub_name(&snapshot, &hub));
         }
         for gateway in &self.gateways {
             found.accounts.extend(gateway.recipients(&uuid)?);
         }
+
+        // A trial run shows the operator in advance whether the rest of the object can be kept.
         if found.own && found.served && !self.redeclares_sites(&uuid, rest) {
             found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
         }
-        if !found.own && !matches!(rest, RemainderAction::Replace(_)) {
-            let mut served = hits.iter().filter(|hit| found.served && hit.record.standing == ObjectStatus::Admitted);
-            if let Some(MatchingVersion { record, .. }) = served.next_back()
-                && let Some(view) = publisher.catalog.open_if_readable(&record.object)?
-            {
-                found.keeps_rest = self.redacted(record, &view, needle)?.is_some();
-            }
+        if !found.own && found.served && !matches!(rest, RemainderAction::Replace(_)) {
+            found.keeps_rest = self.can_redact_newest(hits, needle)?;
         }
         Ok(Some(found))
+    }
+
+    /// The hubs that were given a unit with the value, from the matching copies of an own object.
+    fn find_receiving_hubs(
+        &self,
+        uuid: &ObjectUuid,
+        own_hits: &[&MatchingVersion],
+    ) -> Result<BTreeSet<HubId>, ServiceError> {
+        let publisher = &*self.publisher;
+        // For an import, the log and the stored copy number the units differently, so they cannot be matched.
+        let is_imported = !own_hits.is_empty() && publisher.catalog.is_imported(uuid)?;
+
+        let mut hubs = BTreeSet::new();
+        for hit in own_hits {
+            let first_release = match ReleaseRecord::read(publisher, &hit.record.object)? {
+                Some(release) if !is_imported => release,
+                // Without the record of who got which unit, name too many rather than too few.
+                _ => {
+                    hubs.extend(self.withdrawals.recipients(uuid)?);
+                    continue;
+                }
+            };
+
+            for release in ReleaseRecord::of_history(publisher, &hit.record)?.into_iter().chain([first_release]) {
+                for (number, recipient) in release.table.recipients.iter().enumerate() {
+                    if !release.given(number).is_disjoint(&hit.units) {
+                        hubs.insert(recipient.hub);
+                    }
+                }
+            }
+        }
+        Ok(hubs)
+    }
+
+    /// Whether the newest admitted copy among `hits` can be kept without the value.
+    fn can_redact_newest(&self, hits: &[MatchingVersion], needle: &SubjectValueMatcher) -> Result<bool, ServiceError> {
+        let Some(hit) = hits.iter().rfind(|hit| hit.record.standing == ObjectStatus::Admitted) else {
+            return Ok(false);
+        };
+        let Some(view) = self.publisher.catalog.open_if_readable(&hit.record.object)? else { return Ok(false) };
+        Ok(self.redacted(&hit.record, &view, needle)?.is_some())
     }
 
     /// Adds the accounts whose reads and downloads are in the access log, by their pseudonyms.
     fn add_readers(&self, objects: &mut [SubjectObjectMatch]) -> Result<(), ServiceError> {
         let mut by_uuid: BTreeMap<_, _> = objects.iter_mut().map(|object| (object.uuid.clone(), object)).collect();
-        let mut next = (!by_uuid.is_empty()).then_some(0);
+        if by_uuid.is_empty() {
+            return Ok(());
+        }
+
+        let mut next = Some(0);
         while let Some(from) = next {
             let entries = self.publisher.store.policies.accesses(from, ACCESS_PAGE)?;
             next = entries.last().map(|(number, _)| number + 1);
+
             let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
             // Every action except publishing discloses data to the account, including actions that a later version adds.
             for record in records.filter(|record| record.action != AccessAction::Published.name()) {
@@ -200,5 +251,12 @@ impl DataSubjectService {
             }
         }
         Ok(())
+    }
+}
+
+fn format_hub_name(snapshot: &MembershipSnapshot, id: &HubId) -> String {
+    match snapshot.roster.hub(id) {
+        Some(hub) => format!("{} {}", hub.country, hub.domain),
+        None => id.to_string(),
     }
 }

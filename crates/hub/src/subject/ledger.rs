@@ -7,7 +7,7 @@
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::DataSubjectService;
-use super::received::CopyErasureOutcome;
+use super::received::{CopyErasureOutcome, ErasureTrigger};
 use crate::catalog::ownership::is_redacted_here;
 use crate::error::ServiceError;
 use crate::withdrawal::{DestructionOutcome, is_withdrawn};
@@ -19,6 +19,7 @@ impl DataSubjectService {
         if let Err(error) = finished {
             tracing::warn!(%error, "an interrupted erasure is not finished yet");
         }
+
         let pending = self.ledger.pending.lock().clone();
         for object in pending {
             match self.erase_again(&object) {
@@ -44,16 +45,20 @@ impl DataSubjectService {
 
     /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
     fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
-        let stored = || {
+        let load_record = || {
             let records = self.publisher.store.catalog.object_records(&object.uuid)?;
             Ok::<_, ServiceError>(records.into_iter().find(|record| record.object == *object))
         };
-        let outcome = match stored()? {
-            None => return Ok(false),
-            Some(record) if record.data_key.is_none() => return self.yield_to_fuller_copy(&record).map(|()| true),
-            Some(_) => self.erase_copy(object, &self.publisher.suppressions.erased_values(), false)?,
-        };
-        Ok(match (outcome, stored()?) {
+
+        let Some(record) = load_record()? else { return Ok(false) };
+        if record.data_key.is_none() {
+            self.yield_to_fuller_copy(&record)?;
+            return Ok(true);
+        }
+
+        let outcome =
+            self.erase_copy(object, &self.publisher.suppressions.erased_values(), ErasureTrigger::Automatic)?;
+        Ok(match (outcome, load_record()?) {
             (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
             // The hub no longer knows the value, or never did: releases before the suppression list kept nothing of it.
             (None, Some(record)) if !is_redacted_here(&record) => {

@@ -46,9 +46,11 @@ impl ErasureLedger {
             pending.insert(object);
             return Ok(());
         }
+
         let bytes = codec::encode(&all);
         self.folder.write(FILE, &bytes)?;
         pending.insert(object);
+
         if self.folder.is_shared()
             && let Err(error) = write_copy(&self.folder, &bytes)
         {

@@ -1,6 +1,7 @@
 //! Finds a value in what the hub keeps beside its objects: review cases, publishes on hold, and the sources of sightings.
 
 use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::Queue;
 
@@ -15,7 +16,20 @@ use crate::sightings::{self, SightingReporter};
 /// A callback that receives each item containing the value, and returns whether to erase it.
 pub type SubjectItemVisitor<'a> = &'a mut dyn FnMut(SubjectDataItem) -> Result<bool, ServiceError>;
 
+/// Visits each publish on hold, review case and sighting that contains the value, and erases those that `visit`
+/// selects.
 pub(super) fn search(
+    publisher: &Publisher,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
+    search_held_publishes(publisher, needle, visit)?;
+    search_review_cases(publisher, needle, visit)?;
+    search_sightings(publisher, needle, visit)
+}
+
+/// Visits the publishes on hold that contain the value. A selected one is cancelled, and what is left of it is held instead.
+fn search_held_publishes(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
@@ -25,30 +39,52 @@ pub(super) fn search(
         if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
             continue;
         }
+
         // An approved publish cannot be redacted and requeued, because the approval covers the exact document.
-        let planned = hold::planned(publisher, number)?.filter(|_| held.refused.is_none() && held.approvers.is_empty());
-        let rest = planned.and_then(|(plan, document)| {
-            rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|rest| (plan, rest))
-        });
+        let can_requeue = held.refused.is_none() && held.approvers.is_empty();
+        let mut rest = None;
+        if let Some((plan, document)) = hold::planned(publisher, number)?
+            && can_requeue
+        {
+            rest = rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|redacted| (plan, redacted));
+        }
+
         let item = SubjectDataItem::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
         if visit(item.keeping_rest(rest.is_some()))? {
             // Requeue the redacted document first, so that a failure loses nothing. The suppression list blocks the original.
-            rest.map_or(Ok(()), |(plan, rest)| requeue::hold(publisher, &held, &plan, rest))?;
+            if let Some((plan, redacted)) = rest {
+                requeue::hold(publisher, &held, &plan, redacted)?;
+            }
             hold::undo(publisher, number)?;
         }
     }
+    Ok(())
+}
+
+/// Visits the review cases of own objects that contain the value. A selected one is redacted, or else removed.
+fn search_review_cases(
+    publisher: &Publisher,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
+    let store = &*publisher.store;
     for (number, case) in review::cases(&publisher.review)? {
         // Other hubs' objects under review are stored like any object, so the main search covers them.
         let ReviewQueueCase::Own(case) = case else { continue };
-        let document = readable(store.queues.document(Queue::Review, number))?.filter(|it| needle.is_in_document(it));
+        let document =
+            readable(store.queues.document(Queue::Review, number))?.filter(|document| needle.is_in_document(document));
         if document.is_none() && !needle.is_in(&case.title) {
             continue;
         }
+
         // If the version is already stored, the erasure request decides whether its remainder is republished.
-        let is_stored =
-            own_versions(&publisher.catalog, &case.uuid)?.iter().any(|it| it.object.version >= case.version);
-        let media_type = case.order.media_type.as_deref();
-        let rest = document.filter(|_| !is_stored).and_then(|it| rest_of(publisher, media_type, &it, needle));
+        let versions = own_versions(&publisher.catalog, &case.uuid)?;
+        let is_stored = versions.iter().any(|record| record.object.version >= case.version);
+        let rest = match document {
+            Some(document) if !is_stored => rest_of(publisher, case.order.media_type.as_deref(), &document, needle),
+            _ => None,
+        };
+
         if visit(SubjectDataItem::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
             match rest {
                 Some(rest) => requeue::review_case(publisher, number, &case, rest)?,
@@ -56,6 +92,16 @@ pub(super) fn search(
             }
         }
     }
+    Ok(())
+}
+
+/// Visits the sightings whose source contains the value, and deletes the selected ones.
+fn search_sightings(
+    publisher: &Publisher,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
+    let store = &*publisher.store;
     for event in store.sightings.sighted_events()? {
         for reported in sightings::of_event(store, &event)? {
             let is_found =
@@ -78,22 +124,41 @@ pub fn rest_of(
 ) -> Option<Vec<u8>> {
     let format = publisher.format(media_type);
     let texts = format.split(document).ok()?;
-    let rest = |object: CtiObject| {
-        let text = texts.get(&object.native_digest)?;
-        if !needle.is_in_document(text) {
-            return Some(text.to_vec());
+
+    let mut remaining = Vec::new();
+    for object in publisher.marked_objects(media_type, document).ok()? {
+        let Some(text) = texts.get(&object.native_digest) else { continue };
+        if needle.is_in_document(text) {
+            remaining.extend(redact_object(publisher, format.schema(), &object, needle));
+        } else {
+            remaining.push(text.to_vec());
         }
-        let without = |method| {
-            let eraser = ValueEraser::new(format.schema(), &object.units, needle, method);
-            let rest = revise::draft(publisher, object.clone(), |_, unit| eraser.edit(unit)).ok();
-            rest.filter(|rest| !needle.is_in_document(rest))
-        };
-        let methods =
-            [ErasureMethod::Blank, ErasureMethod::Remove].into_iter().filter(|_| !is_about(&object.units, needle));
-        methods.filter_map(without).next()
-    };
-    let objects = publisher.marked_objects(media_type, document).ok()?;
-    Some(objects.into_iter().filter_map(rest).collect::<Vec<_>>().join(&b'\n')).filter(|rest| !rest.is_empty())
+    }
+
+    let redacted = remaining.join(&b'\n');
+    if redacted.is_empty() { None } else { Some(redacted) }
+}
+
+/// The text of an object with the value blanked, or else removed. `None` if the object has to be dropped.
+fn redact_object(
+    publisher: &Publisher,
+    schema: &dyn Schema,
+    object: &CtiObject,
+    needle: &SubjectValueMatcher,
+) -> Option<Vec<u8>> {
+    if is_about(&object.units, needle) {
+        return None;
+    }
+
+    for method in [ErasureMethod::Blank, ErasureMethod::Remove] {
+        let eraser = ValueEraser::new(schema, &object.units, needle, method);
+        if let Ok(text) = revise::draft(publisher, object.clone(), |_, unit| eraser.edit(unit))
+            && !needle.is_in_document(&text)
+        {
+            return Some(text);
+        }
+    }
+    None
 }
 
 /// Treats a document whose key is destroyed as absent.

@@ -32,28 +32,41 @@ pub(super) enum CopyErasureOutcome {
     Whole(DestructionOutcome),
 }
 
+/// Why a received copy is erased.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErasureTrigger {
+    /// An operator asked for it.
+    Operator,
+    /// The hub enforces an earlier erasure.
+    Automatic,
+}
+
 impl DataSubjectService {
     /// Removes a value from a received copy, or else destroys the copy. `None` if the copy lacks the value or is unreadable.
-    ///
-    /// With `is_ordered`, the erasure is recorded in the ledger. A new arrival needs no record: after a restore it is screened
-    /// again.
     pub(super) fn erase_copy(
         &self,
         object: &ObjectRef,
         needle: &SubjectValueMatcher,
-        is_ordered: bool,
+        trigger: ErasureTrigger,
     ) -> Result<Option<CopyErasureOutcome>, ServiceError> {
         let mut is_unfinished = self.ledger.erasing.lock();
         let catalog = &self.publisher.catalog;
         self.finish_interrupted(&mut is_unfinished)?;
+
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
         let is_hit = |view: &VerifiedView| has_value(&catalog.formats, view, needle);
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
         let rest = self.redacted(&record, &view, needle)?;
-        if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
+
+        // The ledger repeats an erasure after a restore or a legal hold. A new arrival needs no entry otherwise,
+        // because it is screened again after a restore.
+        if trigger == ErasureTrigger::Operator || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(ServiceError::internal)?;
         }
+
         let Some(rest) = rest else { return self.erase_whole(record).map(Some) };
+
+        // No peer can resend the redacted copy, so it is stashed before the original is destroyed.
         *is_unfinished = true;
         self.stash_rest(&record, &rest)?;
         let outcome = self.replace_copy(&record, &rest)?;
@@ -114,8 +127,11 @@ impl DataSubjectService {
     fn replace_copy(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<CopyErasureOutcome, ServiceError> {
         let store = &self.publisher.store;
         let copy = rest.to_object(&self.publisher.catalog, record)?;
-        let stored = store.objects.object(&record.object)?;
-        let destruction = stored.map_or(Ok(DestructionOutcome::Destroyed), |stored| self.destroy_copy(&stored))?;
+        let destruction = match store.objects.object(&record.object)? {
+            Some(stored) => self.destroy_copy(&stored)?,
+            None => DestructionOutcome::Destroyed,
+        };
+
         let is_stored =
             destruction == DestructionOutcome::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
         store.cursors.discard_stashed(REST)?;
@@ -144,6 +160,7 @@ impl DataSubjectService {
         {
             return Ok(None);
         }
+
         let Some(stored) = catalog.store.objects.read_payload(&record.object)? else { return Ok(None) };
         let mut whole = Vec::new();
         stored_view::split(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;

@@ -20,12 +20,13 @@ use super::{
 use crate::access::{AccessAction, AccessRecord, AccountId, Principal};
 use crate::benign::BenignEntryOptions;
 use crate::catalog::ChangeKind;
-use crate::error::ServiceError;
+use crate::error::{ErrorKind, ServiceError};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
 use crate::review;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
+use crate::state::data_dir::DataDirError;
 use crate::suppression::{copy_to_backups, learn_from_backups};
 use crate::withdrawal::tests::{replicate, two_hubs};
 use crate::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
@@ -204,7 +205,8 @@ async fn in_every_format_the_rest_keeps_its_recipients_and_the_value_does_not_re
     publish(owner, "misp", &event(1_780_000_100, "tlp:green", "Registered by Zoë Canaryson")).await;
     let allow =
         |value: &str| owner.subjects.allow(&SubjectAllowRequest { value: value.into(), reason: "consent".into() });
-    assert!(allow("Somebody Else").is_err() && allow("zoë canary").is_ok());
+    assert_eq!(allow("Somebody Else").unwrap_err().kind, ErrorKind::NotFound);
+    assert!(allow("zoë canary").is_ok());
     let uuid = publish(owner, "misp", &event(1_780_000_200, "tlp:green", NAME)).await;
     assert!(served(owner, &uuid).contains(NAME));
 }
@@ -387,7 +389,7 @@ async fn an_older_backup_learns_the_list_from_its_directory_without_the_fence() 
     let hub = hub.restart().await;
     assert!(refusal(&hub.services, "yara", &files(NAME).remove(3).1).await.contains("subject allow"));
     std::fs::write(backups.path().join("suppressed.cbor"), b"\xa3\x00damaged").unwrap();
-    assert!(learn_from_backups(backups.path(), &fence).is_err());
+    assert!(matches!(learn_from_backups(backups.path(), &fence), Err(DataDirError::Damaged { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -63,6 +63,13 @@ struct DecryptedJournalEntry {
     value: Option<Vec<u8>>,
 }
 
+struct ReplayOutcome {
+    /// The items whose journal entry is up to date.
+    current: BTreeSet<String>,
+    /// Whether anything was written back.
+    is_changed: bool,
+}
+
 impl Journal {
     /// Creates the journal without reading it. Its encryption key is derived from `secret`.
     pub(crate) fn new(
@@ -78,21 +85,27 @@ impl Journal {
     /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
     /// anything was written back.
     pub(crate) fn attach(self, store: &Arc<Store>) -> Result<bool, JournalError> {
-        let (current, is_changed) = self.replay(store)?;
+        let ReplayOutcome { current, is_changed } = self.replay(store)?;
+
         // A hub must start on a full disk.
         if let Err(error) = self.complete(store, &current) {
             self.report_gap(&error);
         }
+
+        // The observers hold weak references, or the journal and its folders would keep each other alive.
         let journal = Arc::new(self);
         for (&name, folder) in &journal.folders {
             let journal = Arc::downgrade(&journal);
             let store = Arc::downgrade(store);
             folder.on_write(move |file| {
-                if let Some((journal, store)) = journal.upgrade().zip(store.upgrade()) {
+                if let Some(journal) = journal.upgrade()
+                    && let Some(store) = store.upgrade()
+                {
                     journal.record(&store, &format!("{name}/{file}"));
                 }
             });
         }
+
         // The store owns the journal, so both close together.
         let owner = Arc::downgrade(store);
         store.cursors.on_change(move |row| {
@@ -100,51 +113,57 @@ impl Journal {
                 journal.record(&store, row);
             }
         });
+
         Ok(is_changed)
     }
 
-    /// Applies the entries that are newer than the database. Returns the items whose entry is up to date, and whether any was changed.
-    fn replay(&self, store: &Store) -> Result<(BTreeSet<String>, bool), JournalError> {
+    /// Writes back the journal entries that are newer than the database: these are the changes that a restore has undone.
+    fn replay(&self, store: &Store) -> Result<ReplayOutcome, JournalError> {
         let revisions = revisions(store)?;
+
         // After a downgrade, a release without the journal has worked on the database, and the entries from before are outdated.
         let unjournaled_until = if revisions.is_empty() { newest_leaf_revision(store).unwrap_or(0) } else { 0 };
         let mut highest = self.revision.lock();
         *highest = revisions.values().copied().max().unwrap_or(0);
+
         let mut current = BTreeSet::new();
         let mut rows = Vec::new();
         let mut is_changed = false;
         for id in self.directory.ids()? {
-            let log = |error: &_| tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
-            let Ok(DecryptedJournalEntry { revision, item, value }) = self.open(&id).inspect_err(log) else { continue };
+            let DecryptedJournalEntry { revision, item, value } = match self.open(&id) {
+                Ok(entry) => entry,
+                Err(error) => {
+                    tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
+                    continue;
+                }
+            };
             if revision < unjournaled_until {
                 self.directory.remove(&id)?;
                 continue;
             }
+
             *highest = revision.max(*highest);
-            let known = revisions.get(&item).copied().unwrap_or(0);
+            let stored_revision = revisions.get(&item).copied().unwrap_or(0);
             let stored = self.read(store, &item)?;
-            if revision > known && stored != value {
+            if revision > stored_revision && stored != value {
                 is_changed = true;
                 rows.push((format!("{REVISION}{item}"), Some(revision.to_be_bytes().to_vec())));
-                match (self.file(&item), value) {
-                    (Some((folder, name)), Some(bytes)) => {
-                        create_private(folder.directory())?;
-                        folder.write(name, &bytes)?;
-                    }
-                    (Some((folder, name)), None) => folder.remove(name)?,
-                    (None, value) => rows.push((item.clone(), value)),
+                match self.file(&item) {
+                    Some((folder, name)) => write_or_remove_file(folder, name, value)?,
+                    None => rows.push((item.clone(), value)),
                 }
                 current.insert(item);
-            } else if revision == known && (stored == value || stored.is_none()) {
+            } else if revision == stored_revision && (stored == value || stored.is_none()) {
                 // If an item vanished without a write, the database is damaged, so keep the journal's copy.
                 current.insert(item);
             }
         }
+
         if is_changed {
             store.cursors.change_cursors(rows)?;
             tracing::warn!("the database is older than the journal; later operator actions are in force again");
         }
-        Ok((current, is_changed))
+        Ok(ReplayOutcome { current, is_changed })
     }
 
     /// Writes an entry for each item not in `current`, as needed after an upgrade, a failover, a crash or the loss of the journal.
@@ -154,10 +173,13 @@ impl Journal {
             items.extend(store.cursors.cursor_names(prefix)?.iter().map(|name| format!("{prefix}{name}")));
         }
         for path in FILES {
-            if self.file(path).map_or(Ok(false), |(folder, name)| folder.has(name))? {
+            if let Some((folder, name)) = self.file(path)
+                && folder.has(name)?
+            {
                 items.insert(path.to_owned());
             }
         }
+
         items.difference(current).try_for_each(|item| self.copy(store, item))?;
         Ok(self.directory.set_live(true)?)
     }
@@ -175,14 +197,17 @@ impl Journal {
     fn copy(&self, store: &Store, item: &str) -> Result<(), JournalError> {
         let mut revision = self.revision.lock();
         *revision = revision.saturating_add(1).max((self.clock)().0.saturating_mul(REVISIONS_PER_SECOND));
+
         let plaintext = codec::encode(&(item, Vec::from_iter(self.read(store, item)?.map(ByteVec::from))));
         let ciphertext = self.key.encrypt(&revision.to_be_bytes(), &plaintext).map_err(DataDirError::from)?;
+
         let id = self.id(item);
         if let Err(error) = self.directory.write(&id, &SealedEntry { revision: *revision, ciphertext }) {
             // The outdated entry could replace a newer file after a restore. If this fails too, the first error is the cause.
             let _ = self.directory.remove(&id);
             return Err(error.into());
         }
+
         Ok(store.cursors.set_cursor(&format!("{REVISION}{item}"), &revision.to_be_bytes())?)
     }
 
@@ -195,6 +220,7 @@ impl Journal {
         let SealedEntry { revision, ciphertext } = self.directory.read(id)?;
         let plaintext = self.key.decrypt(&revision.to_be_bytes(), &ciphertext).ok();
         let entry = plaintext.and_then(|plaintext| minicbor::decode::<(String, Vec<ByteVec>)>(&plaintext).ok());
+
         let damaged = || DataDirError::Damaged { path: self.directory.path(id), what: "an entry for this hub's key" };
         let (item, mut value) = entry.ok_or_else(damaged)?;
         Ok(DecryptedJournalEntry { revision, item, value: value.pop().map(Vec::from) })
@@ -218,6 +244,12 @@ impl Journal {
             None => HEXLOWER.encode(&AT_REST.digest(&[b"journal row", item.as_bytes()])),
         }
     }
+}
+
+fn write_or_remove_file(folder: &StateDirectory, name: &str, content: Option<Vec<u8>>) -> Result<(), DataDirError> {
+    let Some(bytes) = content else { return folder.remove(name) };
+    create_private(folder.directory())?;
+    folder.write(name, &bytes)
 }
 
 fn revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
