@@ -22,10 +22,14 @@ pub(super) fn describe(
     let object = &planned.parsed.object;
     let stored = own_versions(&service.catalog, &object.uuid)?;
     let is_new = stored.last().is_some_and(|newest| newest.object.version < object.version);
+
+    // Only a new version withdraws anything: from the hubs that it excludes, and the objects derived from earlier
+    // versions.
     let earlier =
         if is_new { narrowing::versions_before(&service.catalog, &object.uuid, object.version)? } else { Vec::new() };
     let hubs = narrowing::hubs(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
     let derived = if is_new { withdrawn_with(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
+
     Ok(AffectedObject {
         uuid: object.uuid.hyphenated(),
         version: object.version.0,
@@ -48,16 +52,20 @@ fn withdrawn_with(
     let catalog = &service.catalog;
     let now = service.log.now();
     let draft = &input.parsed.object;
-    let container = MarkingClass::from(&draft.marking);
+    let input_class = MarkingClass::from(&draft.marking);
 
-    let mut compared = BTreeMap::new();
+    let mut raised_by_source = BTreeMap::new();
     dependents::served_closure(service, &draft.uuid, |dependent| {
-        let own = container_class(catalog, &dependent.record)?.filter(|_| dependent.is_declared);
-        if is_withdrawn || own.is_some_and(|own| lacking(&own, &container, now).is_some()) {
+        // An object whose publisher named this input must stay at least as strict as the input as a whole.
+        let dependent_class = container_class(catalog, &dependent.record)?;
+        let is_too_open =
+            dependent.is_declared && dependent_class.is_some_and(|class| lacking(&class, &input_class, now).is_some());
+        if is_withdrawn || is_too_open {
             return Ok(true);
         }
 
-        let raised = match compared.entry(dependent.source) {
+        // It may also quote a part whose marking is raised. Compare each version of the input only once.
+        let raised = match raised_by_source.entry(dependent.source) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(RaisedParts::by_draft(catalog, &dependent.source, draft, now)?),
         };

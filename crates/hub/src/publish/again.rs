@@ -22,26 +22,35 @@ pub struct ApprovedPlan {
     pub approvers: BTreeSet<Approver>,
 }
 
+/// Saves plans in a file that can be approved and executed later. Fails if the roster has changed since planning.
 pub(crate) fn write_down(
     service: &Publisher,
     plans: &[PlannedPublish],
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<PlanFile, PublishError> {
     let roster = service.membership.snapshot().roster.clone();
     if plans.iter().any(|planned| planned.roster != roster.digest()) {
         return Err(PublishError::RosterChanged);
     }
-    let object = |planned: &PlannedPublish| {
+
+    let mut objects = Vec::new();
+    for planned in plans {
         let mut object = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
+        // The user is filled in when the plan is executed.
         object.overrides = planned.overrides.map(|overrides| Overrides { user: None, ..overrides });
-        Ok(object)
-    };
-    let objects = plans.iter().map(object).collect::<Result<_, PublishError>>()?;
+        objects.push(object);
+    }
+
     let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
-    file.media_type.clone_from(&order.media_type);
+    file.media_type.clone_from(&parameters.media_type);
+
     // Named inputs are the same for all objects. Inherited ones are looked up again.
-    let named = plans.first().and_then(|planned| planned.derivation.sources()).filter(|_| order.derived_from.is_some());
-    file.derived_from = named.map(|sources| sources.iter().map(|source| (source.uuid, source.version)).collect());
+    if parameters.derived_from.is_some()
+        && let Some(first) = plans.first()
+        && let Some(sources) = first.derivation.sources()
+    {
+        file.derived_from = Some(sources.iter().map(|source| (source.uuid, source.version)).collect());
+    }
     Ok(file)
 }
 
@@ -52,7 +61,7 @@ pub fn plan_again(
     native: &[u8],
     approved: &ApprovedPlan,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    replan(service, native, approved, false)
+    replan(service, native, approved, Markings::AsSaved)
 }
 
 /// Like [`plan_again`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
@@ -62,38 +71,69 @@ pub(super) fn plan_held(
     approved: &ApprovedPlan,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let is_related = related::applies_to(service.format(approved.file.media_type.as_deref()));
-    replan(service, native, approved, is_related && approved.approvers.is_empty())
+    let markings = if is_related && approved.approvers.is_empty() { Markings::MayChange } else { Markings::AsSaved };
+    replan(service, native, approved, markings)
 }
 
+/// Whether a document may be marked differently from when its plan was saved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Markings {
+    AsSaved,
+    MayChange,
+}
+
+/// Recovers the parameters with which a plan was made.
+fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanError> {
+    let first = file.objects.first().ok_or(StalePlanError::Document)?;
+    let mut parameters = PublishParameters::of(&first.table, first.overrides);
+    parameters.amendments = file
+        .objects
+        .iter()
+        .flat_map(|object| PublishParameters::amendments_of(&object.table, object.overrides))
+        .collect();
+    parameters.media_type.clone_from(&file.media_type);
+    parameters.derived_from = DerivationInputs::of_plan(file).map(Box::new);
+    Ok(parameters)
+}
+
+/// Plans a document again, checks the result against the saved plan, and attaches that plan's approvals.
 fn replan(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,
-    markings_may_change: bool,
+    markings: Markings,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
-    let first = file.objects.first().ok_or(StalePlanError::Document)?;
-    let mut order = PublishParameters::of(&first.table, first.overrides);
-    order.amendments =
-        file.objects.iter().flat_map(|it| PublishParameters::amendments_of(&it.table, it.overrides)).collect();
-    order.media_type.clone_from(&file.media_type);
-    order.derived_from = DerivationInputs::of_plan(file).map(Box::new);
-    let mut plans = plan(service, native, &order)?;
+    let parameters = restore_parameters(file)?;
+    let mut plans = plan(service, native, &parameters)?;
     if plans.len() != file.objects.len() {
         return Err(StalePlanError::Document.into());
     }
-    for (then, now) in file.objects.iter().zip(&mut plans) {
-        now.derivation.check()?;
-        if !(markings_may_change && now.roster == file.roster && now.plan.audit.bundles == then.table.bundles) {
-            then.compare(&now.plan, &now.parsed.object.native_digest)?;
+
+    let is_approved = !approvers.is_empty();
+    for (saved, current) in file.objects.iter().zip(&mut plans) {
+        current.derivation.check()?;
+
+        // A difference is tolerated only if neither the roster nor the policy can have caused it.
+        let is_same_roster = current.roster == file.roster;
+        let is_same_policy = current.plan.audit.bundles == saved.table.bundles;
+        let may_differ = markings == Markings::MayChange && is_same_roster && is_same_policy;
+        if !may_differ {
+            saved.compare(&current.plan, &current.parsed.object.native_digest)?;
         }
-        let is_approved = !approvers.is_empty();
-        if now.roster != file.roster && (is_approved || now.plan.audit.needs_second_person()) {
+
+        // Approvals are valid only under the roster that the approvers saw.
+        if !is_same_roster && (is_approved || current.plan.audit.needs_second_person()) {
             return Err(StalePlanError::Roster.into());
         }
-        now.overrides.iter_mut().for_each(|overrides| overrides.user = *publisher);
-        now.plan.audit.approval =
-            publisher.filter(|_| is_approved).map(|publisher| then.approval(file.roster, publisher, approvers));
+
+        if let Some(overrides) = &mut current.overrides {
+            overrides.user = *publisher;
+        }
+        current.plan.audit.approval = match *publisher {
+            Some(user) if is_approved => Some(saved.approval(file.roster, user, approvers)),
+            _ => None,
+        };
     }
-    Ok((plans, order))
+    Ok((plans, parameters))
 }

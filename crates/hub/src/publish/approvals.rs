@@ -61,6 +61,7 @@ impl Publisher {
         if plan.hub != self.me {
             return Err(ServiceError::usage("that plan was made by another hub"));
         }
+
         let now = self.log.now();
         // The date is the plan's own claim; one in the future would never expire.
         if plan.made > now || until(&plan) <= now {
@@ -74,10 +75,18 @@ impl Publisher {
     /// The stored approvals of a plan.
     pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
         // Ignore approvals by Unix users if the configuration no longer allows them.
-        let counts = |approval: &PlanApproval| {
+        let is_allowed = |approval: &PlanApproval| {
             approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.counts(SignInMethod::UnixUser)
         };
+
         // Damaged rows are ignored.
-        Ok(self.store.policies.approvals(plan)?.iter().filter_map(|row| read_approval(row)).filter(counts).collect())
+        Ok(self
+            .store
+            .policies
+            .approvals(plan)?
+            .iter()
+            .filter_map(|row| read_approval(row))
+            .filter(is_allowed)
+            .collect())
     }
 }

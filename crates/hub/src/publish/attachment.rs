@@ -42,14 +42,15 @@ impl Publisher {
         document: &[u8],
         query: &PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let order = self.manifest_order(query)?;
-        let planned = self.plan_one(user, document, &order)?;
+        let parameters = self.manifest_order(query)?;
+        let planned = self.plan_one(user, document, &parameters)?;
         if !query.dry_run {
             self.check_release(&planned, query, query.plan_out)?;
         }
+
         let mut object = planned_answer(self, &planned);
         object.warnings.extend(keyless(&planned));
-        let plan = query.plan_out.then(|| submit::write_down(self, &[planned], &order)).transpose()?;
+        let plan = if query.plan_out { Some(submit::write_down(self, &[planned], &parameters)?) } else { None };
         Ok(PublishResponse { objects: vec![object], plan, hold: None })
     }
 
@@ -63,25 +64,32 @@ impl Publisher {
         plan: Option<&[u8]>,
         prepare: impl FnOnce() -> Result<(), ServiceError>,
     ) -> Result<PublishResponse, ServiceError> {
-        let order = self.manifest_order(query)?;
-        let planned = self.plan_one(user, &document, &order)?;
-        let id = planned.plan.object;
-        let is_it = |held: &hold::HeldPublish| held.refused.is_none() && held.objects.iter().any(|(it, _)| *it == id);
-        if let Some((number, held)) = hold::list(self)?.into_iter().find(|(_, held)| is_it(held)) {
-            let objects = vec![planned_answer(self, &planned)];
-            return Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
+        let parameters = self.manifest_order(query)?;
+        let planned = self.plan_one(user, &document, &parameters)?;
+
+        // A repeated request gets the hold that the first one created.
+        for (number, held) in hold::list(self)? {
+            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
+                let objects = vec![planned_answer(self, &planned)];
+                return Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
+            }
         }
+
         self.check_release(&planned, query, plan.is_some())?;
-        let terms = match plan {
+        let mode = match plan {
             Some(file) => PublishMode::Plan(Box::new(self.approved(user, file)?)),
-            None => PublishMode::Order(order),
+            None => PublishMode::Order(parameters),
         };
         prepare()?;
+
         let native = document.into();
-        let request = ReleaseRequest { native, terms, publisher: user, hold_s: query.hold_s, keep_at_home: false };
-        let mut answer = dispatch::release(self, &request)?;
-        answer.objects.iter_mut().for_each(|object| object.warnings.extend(keyless(&planned)));
-        Ok(answer)
+        let request =
+            ReleaseRequest { native, terms: mode, publisher: user, hold_s: query.hold_s, keep_at_home: false };
+        let mut response = dispatch::release(self, &request)?;
+        for object in &mut response.objects {
+            object.warnings.extend(keyless(&planned));
+        }
+        Ok(response)
     }
 
     /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
@@ -111,53 +119,65 @@ impl Publisher {
     }
 
     fn manifest_order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
-        let order = self.order(query)?;
-        let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&self.catalog, inputs)).transpose()?;
+        let parameters = self.order(query)?;
+        let pinned =
+            parameters.derived_from.as_deref().map(|inputs| derived::pin(&self.catalog, inputs)).transpose()?;
         let media_type = Some(ATTACHMENT_MEDIA_TYPE.to_owned());
-        Ok(PublishParameters { media_type, derived_from: pinned.map(Box::new), ..order })
+        Ok(PublishParameters { media_type, derived_from: pinned.map(Box::new), ..parameters })
     }
 
     fn plan_one(
         &self,
         user: Option<u32>,
         document: &[u8],
-        order: &PublishParameters,
+        parameters: &PublishParameters,
     ) -> Result<PlannedPublish, ServiceError> {
-        let mut plans = super::plan(self, document, order)?;
+        let mut plans = super::plan(self, document, parameters)?;
         returning::screen(self, &mut plans, user)?;
         let planned = plans.pop().ok_or_else(|| ServiceError::internal("the manifest holds no object"))?;
         returning::check(&planned)?;
         Ok(planned)
     }
 
+    /// Fails unless an attachment's manifest can be released now, and at least one hub would get the key of its
+    /// content.
     fn check_release(
         &self,
         planned: &PlannedPublish,
         query: &PublishQuery,
-        has_plan: bool,
+        has_saved_plan: bool,
     ) -> Result<(), ServiceError> {
         self.check_may_publish()?;
         self.log.may_log_release().map_err(PublishError::Halted)?;
-        query.hold_s.map_or(Ok(()), dispatch::check_hold_time)?;
+        if let Some(seconds) = query.hold_s {
+            dispatch::check_hold_time(seconds)?;
+        }
+
         // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
-        if let Some(open) = planned.plan.unclear().first() {
-            let error = ServiceError::usage(format!("the attachment would be held for review: {}", open.rule.words));
+        if let Some(question) = planned.plan.unclear().first() {
+            let error =
+                ServiceError::usage(format!("the attachment would be held for review: {}", question.rule.words));
             return Err(error.hint(
                 "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
             ));
         }
+
         if planned.plan.releases_nothing() {
-            let reason = planned.obstacle.as_ref().map_or("policy permits no recipient", |why| why.reason.as_str());
+            let reason =
+                planned.obstacle.as_ref().map_or("policy permits no recipient", |obstacle| obstacle.reason.as_str());
             let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
             return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
         }
+
         if given_key(&planned.plan.audit).is_empty() {
             let cause = "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
             return Err(
                 ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
             );
         }
-        if !has_plan {
+
+        // The approvals of a saved plan are checked when it is executed.
+        if !has_saved_plan {
             check_second_person(self, planned)?;
         }
         Ok(check_quality(self, planned)?)
@@ -183,6 +203,8 @@ fn keyless(planned: &PlannedPublish) -> Option<String> {
     let holders = given_key(&planned.plan.audit);
     let hubs = planned.plan.hubs.iter().filter(|hub| hub.view.is_some() && !holders.contains(&hub.hub));
     let countries = Vec::from_iter(hubs.map(|hub| hub.country.to_string())).join(", ");
-    (!countries.is_empty())
-        .then(|| format!("policy removes fields for {countries}: the content cannot be fetched there"))
+    if countries.is_empty() {
+        return None;
+    }
+    Some(format!("policy removes fields for {countries}: the content cannot be fetched there"))
 }

@@ -33,6 +33,7 @@ pub(crate) fn plan_history(
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let engine = service.policy.for_release(snapshot)?;
     let planner = Planner::new(service, snapshot, &engine, &PublishParameters::default())?;
+
     let mut plans = Vec::with_capacity(candidates.len());
     for planned in parallel::PUBLISH.map(candidates, |candidate| plan_one(&planner, candidate)) {
         match planned {
@@ -41,6 +42,7 @@ pub(crate) fn plan_history(
             Err(error) => tracing::warn!(%error, "cannot plan an object as history"),
         }
     }
+
     derived::attach(service, &mut plans, None)?;
     returning::screen(service, &mut plans, None)?;
     Ok(plans)
@@ -52,13 +54,16 @@ fn plan_one(planner: &Planner<'_>, candidate: &HistoryCandidate) -> Result<Optio
     let view = service.catalog.open_if_readable(&copy.object)?;
     let Some(view) = view.filter(|view| view.share().origin_proof.is_none()) else { return Ok(None) };
     let Some(mut object) = stored_object(service, &view, earlier) else { return Ok(None) };
+
     // If the default label of its source has changed, the object no longer matches its root, and is refused.
     planner.engine.label(&mut object);
-    let mut order = PublishParameters::of(earlier, None);
-    order.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
-    let mut planned = planner.plan(ParsedObject { object, warnings: Vec::new() }, &order)?;
+
+    let mut parameters = PublishParameters::of(earlier, None);
+    parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
+    let mut planned = planner.plan(ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     planned.plan = planned.plan.into_history(planner.engine, earlier, &record.scope, hubs)?;
     planned.seed = view.seed().cloned();
+
     let key = history::release_key(&copy.object, history::releases(&service.store, copy)?.len());
     planned.history = Some(Box::new((*record, key)));
     Ok(Some(planned))

@@ -25,11 +25,13 @@ pub(crate) struct HubsBehind {
 }
 
 impl HubsBehind {
-    /// `None` if no hub is behind.
+    /// Finds the hubs that were given an earlier version of a local object, but not its newest. `None` if there are
+    /// none.
     pub(crate) fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let catalog = &service.catalog;
         let records = own_versions(catalog, uuid)?;
-        let Some((oldest, newest)) = records.first().zip(records.last()) else { return Ok(None) };
+        let (Some(oldest), Some(newest)) = (records.first(), records.last()) else { return Ok(None) };
+
         // An import withdraws its earlier version instead, and features distribute their internal objects themselves.
         if oldest.object.version == newest.object.version
             || catalog.formats.category(&newest.format) == FormatCategory::Internal
@@ -38,6 +40,7 @@ impl HubsBehind {
             return Ok(None);
         }
 
+        // Start with all other members, and remove those that got the newest version.
         let snapshot = service.membership.snapshot();
         let members = snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing() && hub.id != service.me);
         let mut lacking: BTreeSet<HubId> = members.map(|hub| hub.id).collect();
@@ -45,7 +48,7 @@ impl HubsBehind {
         let mut tables = Vec::new();
         for copy in records.iter().filter(|copy| copy.object.version == newest.object.version) {
             match recipients(catalog, copy)? {
-                Recipients::Recorded(of_copy) => tables.extend(of_copy),
+                Recipients::Recorded(copy_tables) => tables.extend(copy_tables),
                 Recipients::Unknown(known) => lacking.retain(|hub| !known.contains(hub)),
             }
         }
@@ -53,6 +56,7 @@ impl HubsBehind {
             lacking.remove(&hub);
         }
 
+        // Of the rest, only those that hold some version are behind.
         let holders = newest_held(service, &records, lacking)?;
         if holders.is_empty() {
             return Ok(None);

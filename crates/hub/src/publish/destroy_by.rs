@@ -43,9 +43,9 @@ pub(super) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, Se
 }
 
 /// The destroy-by time that the options give to a version published at `now`.
-pub(super) fn requested(order: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
-    let by_class = order.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
-    by_class.into_iter().chain(order.destroy_by).min()
+pub(super) fn requested(parameters: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
+    let by_class = parameters.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
+    by_class.into_iter().chain(parameters.destroy_by).min()
 }
 
 /// Whether a local copy that is not withdrawn would be kept beyond `time`.
@@ -63,12 +63,13 @@ pub(super) fn outlives(service: &Publisher, copy: &ObjectRecord, time: UnixSecon
 pub(super) fn apply(
     service: &Publisher,
     object: &mut CtiObject,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let period = tagged_period(service, object)?.into_iter().chain(order.retain_s).min();
+    let period = tagged_period(service, object)?.into_iter().chain(parameters.retain_s).min();
     let by_class = period.map(|seconds| end_of_period(service, object, seconds)).transpose()?;
-    let planned = order.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
-    let destroy_by = [by_class, planned, order.destroy_by].into_iter().flatten().min();
+    let planned = parameters.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
+    let destroy_by = [by_class, planned, parameters.destroy_by].into_iter().flatten().min();
+
     if destroy_by.is_some_and(|time| object.marking.destroy_by.is_none_or(|stated| time < stated)) {
         let limit = Marking::stated(HandlingRules { destroy_by, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
         let limit = limit.map_err(|error| PublishError::Parse(error.into()))?;
@@ -88,6 +89,7 @@ fn tagged_period(service: &Publisher, object: &CtiObject) -> Result<Option<u64>,
         let message = "a retention class applies to a whole object; tag a part of it with `cresset:destroy-by` instead";
         return Err(PublishError::Retention(message.to_owned()));
     }
+
     let periods = all.iter().map(|class| period_of(&service.retention_classes, class));
     Ok(periods.collect::<Result<Vec<_>, _>>()?.into_iter().min())
 }

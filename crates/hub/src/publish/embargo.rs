@@ -36,8 +36,11 @@ pub struct EmbargoSchedule {
 /// If a plan releases nothing and its object awaits an embargo, marks the object to be stored locally and updates the reason.
 pub(super) fn keep(service: &Publisher, planned: &mut PlannedPublish) {
     let object = &planned.parsed.object;
-    let end = object.marking.not_before.filter(|end| *end > service.log.now());
-    let Some(end) = end.filter(|_| service.format(Some(&object.media_type)).waits_for_embargo()) else { return };
+    let Some(end) = object.marking.not_before else { return };
+    if end <= service.log.now() || !service.format(Some(&object.media_type)).waits_for_embargo() {
+        return;
+    }
+
     planned.keep_at_home = true;
     if let Some(obstacle) = &mut planned.obstacle {
         let end = i64::try_from(end.0).ok().and_then(|end| Timestamp::from_second(end).ok()).unwrap_or(Timestamp::MAX);
@@ -63,8 +66,13 @@ impl EmbargoSchedule {
     pub fn pass(&mut self, service: &Publisher) -> Result<(), StoreError> {
         let now = service.log.now();
         self.note_stored(service, now)?;
+
         let due: Vec<_> = self.ends.iter().filter(|(_, end)| **end <= now).map(|(uuid, _)| *uuid).collect();
-        for uuid in due.iter().take_while(|_| service.check_ready().is_ok()) {
+        for uuid in &due {
+            if service.check_ready().is_err() {
+                break;
+            }
+
             match release(service, uuid) {
                 Ok(true) => {}
                 Ok(false) => continue,
@@ -84,6 +92,7 @@ impl EmbargoSchedule {
         if head == self.head {
             return Ok(());
         }
+
         let stored = self.scanned.min(now.0).saturating_sub(STORING_SECONDS_MAX)..=u64::MAX;
         let media_types = service.catalog.formats.media_types();
         for media_type in media_types.filter(|media_type| service.format(Some(media_type)).waits_for_embargo()) {
@@ -94,6 +103,7 @@ impl EmbargoSchedule {
                 self.ends.extend(awaited(service, &record)?.map(|waiting| (record.object.uuid, waiting.end)));
             }
         }
+
         self.scanned = now.0;
         self.head = head;
         Ok(())
@@ -121,14 +131,17 @@ fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Embargoe
 /// Releases the current version with its original addressing. Returns `false` if it must be retried.
 fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError> {
     let record = service.catalog.current(uuid)?.live().filter(|record| record.origin == service.me);
-    let Some(waiting) = record.map_or(Ok(None), |record| awaited(service, &record))? else { return Ok(true) };
+    let Some(record) = record else { return Ok(true) };
+    let Some(waiting) = awaited(service, &record)? else { return Ok(true) };
     let Some((_, Some(view))) = service.local_version(uuid)? else { return Ok(true) };
     let Some(object) = stored_object(service, &view, &waiting.table) else { return Ok(true) };
-    let order = PublishParameters::of(&waiting.table, waiting.overrides);
-    let mut plans = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &order)?;
+
+    let parameters = PublishParameters::of(&waiting.table, waiting.overrides);
+    let mut plans = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     plans.retain(|planned| !planned.plan.releases_nothing());
     plans.iter_mut().for_each(|planned| planned.seed = view.seed().cloned());
-    match execute(service, plans, &order).into_iter().next() {
+
+    match execute(service, plans, &parameters).into_iter().next() {
         Some(ExecutionOutcome::Published(published)) => Ok(is_kept(&published.answer)),
         Some(ExecutionOutcome::Refused(_, error)) => Err(error),
         Some(ExecutionOutcome::Unreleased(_)) | None => {

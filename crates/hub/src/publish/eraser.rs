@@ -35,7 +35,7 @@ pub(crate) enum ErasureMethod<'a> {
 
 pub(crate) struct ValueEraser<'a> {
     schema: &'a dyn Schema,
-    needle: &'a SubjectValueMatcher,
+    matcher: &'a SubjectValueMatcher,
     method: ErasureMethod<'a>,
     replacement: &'a str,
     /// For each element with derived values, such as a STIX indicator: whether all its values match the data subject.
@@ -43,62 +43,80 @@ pub(crate) struct ValueEraser<'a> {
 }
 
 impl<'a> ValueEraser<'a> {
+    /// Creates an eraser for the values that `matcher` matches in one object.
     pub(crate) fn new(
         schema: &'a dyn Schema,
         units: &Units,
-        needle: &'a SubjectValueMatcher,
+        matcher: &'a SubjectValueMatcher,
         method: ErasureMethod<'a>,
     ) -> Self {
         let replacement = match method {
-            ErasureMethod::Replace(with) => with,
+            ErasureMethod::Replace(text) => text,
             _ if units.of_kind(UnitKind::Object).any(|unit| is_rule(&unit)) => ERASED_IN_RULES,
             _ => ERASED,
         };
+
+        // A correction removes no element.
         let mut sources = BTreeMap::new();
-        for unit in units.of_kind(UnitKind::Attribute).filter(|_| !matches!(method, ErasureMethod::Replace(_))) {
-            if let Some(value) = schema.value(&unit).filter(|value| is_derived(value))
-                && let Some(source) = elements_around(value).next()
-            {
-                *sources.entry(source).or_insert(true) &= needle.is_in_field(value);
+        if !matches!(method, ErasureMethod::Replace(_)) {
+            for unit in units.of_kind(UnitKind::Attribute) {
+                if let Some(value) = schema.value(&unit).filter(|value| is_derived(value))
+                    && let Some(source) = elements_around(value).next()
+                {
+                    *sources.entry(source).or_insert(true) &= matcher.is_in_field(value);
+                }
             }
         }
-        Self { schema, needle, method, replacement, sources }
+
+        Self { schema, matcher, method, replacement, sources }
     }
 
+    /// Decides whether a unit stays, is removed, or gets new fields without the value. The top-level unit is never
+    /// removed.
     pub(crate) fn edit(&self, unit: &Unit) -> UnitEdit {
-        let needle = self.needle;
-        let may_go = unit.kind != UnitKind::Container;
+        let matcher = self.matcher;
+        let is_removable = unit.kind != UnitKind::Container;
+
         // Units that refer to a removed element carry its UUID, and so are removed with it.
-        if may_go && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
+        if is_removable && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
             return UnitEdit::Remove;
         }
-        if !needle.is_in_unit(unit) {
+        if !matcher.is_in_unit(unit) {
             return UnitEdit::Keep;
         }
+
         let mut fields = Vec::new();
         // Skip generalised copies of values; they are recomputed from the edited fields.
         for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
-            if !needle.is_in_field(field) {
+            if !matcher.is_in_field(field) {
                 fields.push(field.clone());
                 continue;
             }
+
+            // Replacing does not help if the value is in the field's name or an attachment, or is still found
+            // afterwards.
             let content = text(field).unwrap_or_default();
             let roles = self.schema.roles(unit, field);
-            let changed = needle.replace(&content, self.replacement);
-            let can_change =
-                !needle.is_in_path(field) && !roles.has(FieldRoles::ATTACHMENT) && !needle.is_in_content(&changed);
+            let new_content = matcher.replace(&content, self.replacement);
+            let can_replace = !matcher.is_in_path(field)
+                && !roles.has(FieldRoles::ATTACHMENT)
+                && !matcher.is_in_content(&new_content);
+
             // In a detection rule, the text is the search pattern, so treat it as a value.
             let is_about_subject = roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit)));
-            let must_go = match self.method {
+            let must_remove = match self.method {
                 ErasureMethod::Blank => is_about_subject,
                 ErasureMethod::Remove => true,
                 ErasureMethod::Replace(_) => false,
             };
-            if may_go && (must_go || !can_change) {
+            if is_removable && (must_remove || !can_replace) {
                 return UnitEdit::Remove;
             }
-            let value = serde_json::Value::from(changed).to_string();
-            fields.extend(can_change.then(|| Attribute { path: field.path.clone(), value }));
+
+            if can_replace {
+                let value = serde_json::Value::from(new_content).to_string();
+                fields.push(Attribute { path: field.path.clone(), value });
+            }
         }
         UnitEdit::Replace(fields)
     }
@@ -110,8 +128,8 @@ pub(crate) fn elements_around(field: &Attribute) -> impl Iterator<Item = [u8; 16
 }
 
 /// Whether a value is in the object's own fields, such as its title, so that all of it is about the subject.
-pub(crate) fn is_about(units: &Units, needle: &SubjectValueMatcher) -> bool {
-    units.of_kind(UnitKind::Container).any(|unit| needle.is_in_unit(&unit))
+pub(crate) fn is_about(units: &Units, matcher: &SubjectValueMatcher) -> bool {
+    units.of_kind(UnitKind::Container).any(|unit| matcher.is_in_unit(&unit))
 }
 
 fn is_rule(unit: &Unit) -> bool {

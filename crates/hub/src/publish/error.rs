@@ -169,11 +169,14 @@ pub enum PublishError {
 }
 
 impl Diagnostic for PublishError {
+    /// The message for the operator, with a hint on what to do where there is one.
     fn problem(&self) -> Problem {
         match self {
             Self::Intake(error) => Problem::hinted(error, error.hint),
             Self::Audience(error) => error.problem(),
             Self::Store(error) => error.problem(),
+
+            // Size limits.
             Self::TooLarge(bytes) => Problem::hinted(
                 format!("a view of the object has {bytes} bytes, but the limit is {OBJECT_BYTES_MAX}"),
                 "publish it in parts",
@@ -184,6 +187,8 @@ impl Diagnostic for PublishError {
                 ),
                 "publish it in parts",
             ),
+
+            // The hub's state, its policy or its checks stand in the way.
             Self::Halted(halt) => halt.problem(),
             Self::RosterChanged => Problem::hinted(
                 "the membership changed while this was being published",
@@ -214,6 +219,8 @@ impl Diagnostic for PublishError {
                 "publish the document again; objects that were already released are skipped",
             ),
             Self::Policy(error) => error.problem(),
+
+            // The object conflicts with what is stored.
             Self::ForeignObject { uuid, owner } => Problem::hinted(
                 format!("object `{uuid}` belongs to `{owner}`"),
                 "add a sighting or a note instead; only the owner can publish a new version",
@@ -242,6 +249,8 @@ impl Diagnostic for PublishError {
                 "correct it and save it again at its source, so that it gets the next version",
             ),
             Self::Suppressed { cause, place } => Problem::hinted(format!("{cause}{place}"), cause.remedy()),
+
+            // The inputs of a derived object.
             Self::Input(error) => error.problem(),
             Self::TooManyInputs { inputs, objects } => Problem::hinted(
                 format!(
@@ -249,6 +258,8 @@ impl Diagnostic for PublishError {
                 ),
                 "publish each object with its own inputs, or derive it from fewer",
             ),
+
+            // These have their message in an `#[error]` attribute.
             Self::Parse(..)
             | Self::Detector(..)
             | Self::Retention(..)
@@ -352,9 +363,13 @@ pub enum InputErrorKind {
 }
 
 impl InputError {
+    /// The message for the operator, with a hint on what to do.
     pub(super) fn problem(&self) -> Problem {
-        let named = |uuid: ObjectUuid| format!("input `{}`", uuid.hyphenated());
-        let input = self.input.map_or_else(|| "one of its inputs".to_owned(), named);
+        let input = match self.input {
+            Some(uuid) => format!("input `{}`", uuid.hyphenated()),
+            None => "one of its inputs".to_owned(),
+        };
+
         match &self.fault {
             InputErrorKind::Unknown => Problem::hinted(
                 format!("{input} is unknown, or is not stored in that version"),

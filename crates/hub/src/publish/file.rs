@@ -77,35 +77,44 @@ impl Publisher {
         mut body: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
+        // Ahead of the file, the body may have a list of inputs, and then trial policies or a saved plan.
         if let Some(length) = query.derived_from_bytes.take() {
             let list = take_front(&mut body, length)?;
             let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
             query.derived_from.get_or_insert_default().0.extend(inputs.0);
         }
-        let front = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
+        let prefix = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
+
         let (document, mut notes) = self.import(body, &mut query).await?;
         if is_imported_edition(&document) {
-            let response = self.publish_edition(FeedPublisher::Operator(user), front, document, query).await?;
+            let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
             return Ok(with_notes(response, notes));
         }
+
         let (similar, mut document) =
             self.blocking(move |service| Ok((suggest_feed(service, &document)?, document))).await?;
-        document.splice(..0, front);
+        document.splice(..0, prefix);
         let response = self.publish(user, document, query).await?;
-        let is_new = |uuid: String| response.objects.iter().all(|object| object.uuid != uuid);
-        notes.extend(similar.into_iter().find(|(uuid, _)| is_new(uuid.hyphenated())).map(|(_, warning)| warning));
+
+        // Suggest a feed if the file resembles a stored list, unless it has just replaced that list.
+        for (uuid, warning) in similar {
+            if response.objects.iter().all(|object| object.uuid != uuid.hyphenated()) {
+                notes.push(warning);
+                break;
+            }
+        }
         Ok(with_notes(response, notes))
     }
 
     /// Publishes a list as the next edition of the feed that the query names.
     pub async fn publish_list(
         self: &Arc<Self>,
-        by: FeedPublisher,
+        sender: FeedPublisher,
         list: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
         let (document, notes) = self.import(list, &mut query).await?;
-        Ok(with_notes(self.publish_edition(by, Vec::new(), document, query).await?, notes))
+        Ok(with_notes(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
     }
 
     /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
@@ -123,8 +132,10 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
-        let is_accepted = std::mem::take(&mut query.not_inspected);
+        let accepts_uninspected = std::mem::take(&mut query.not_inspected);
         let (mut document, mut notes, mut layout) = self.convert(file, query).await?;
+
+        // Give the publisher's date to values that have none.
         if let Some(seen) = query.seen.take() {
             let dated = self.blocking(move |_| {
                 let document = apply_date(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
@@ -132,18 +143,23 @@ impl Publisher {
             });
             (document, layout) = dated.await?;
         }
-        let holds = query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::holds_unattended);
-        if holds && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
+
+        // Text that the hub does not understand may restrict the list, so it can be held for review.
+        let holds_unread_text =
+            query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::holds_unattended);
+        if holds_unread_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
             document = self.blocking(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?)).await?;
             notes.push(UNREAD_TEXT_HELD.to_owned());
         }
-        if !is_accepted {
-            return Ok((document, notes, layout));
+
+        if accepts_uninspected {
+            document = self.blocking(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?)).await?;
         }
-        let accepted = self.blocking(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?)).await?;
-        Ok((accepted, notes, layout))
+        Ok((document, notes, layout))
     }
 
+    /// Converts a file to a document, and replaces the query's import options with the resulting media type. Also
+    /// returns notes on skipped parts, and the layout if the file is a list.
     async fn convert(
         self: &Arc<Self>,
         file: Vec<u8>,
@@ -161,24 +177,31 @@ impl Publisher {
             (None, Some(_)) => return Err(ServiceError::usage("`pap` needs `feed`")),
             (None, None) => None,
         };
-        let conflict = |what: &str| ServiceError::usage(format!("`media_type` cannot be combined with {what}"));
+
+        // A file with a stated media type is a document already, so no import option applies to it.
+        let conflict_error = |what: &str| ServiceError::usage(format!("`media_type` cannot be combined with {what}"));
         match &query.media_type {
-            Some(_) if feed.is_some() => return Err(conflict("`feed`")),
-            Some(_) if columns.is_some() => return Err(conflict("`columns`")),
-            Some(_) if encoding.is_some() => return Err(conflict("`encoding`")),
-            Some(_) if format.is_some() || title.is_some() => return Err(conflict("`format` or `title`")),
+            Some(_) if feed.is_some() => return Err(conflict_error("`feed`")),
+            Some(_) if columns.is_some() => return Err(conflict_error("`columns`")),
+            Some(_) if encoding.is_some() => return Err(conflict_error("`encoding`")),
+            Some(_) if format.is_some() || title.is_some() => return Err(conflict_error("`format` or `title`")),
             Some(_) => return Ok((file, Vec::new(), None)),
             None => {}
         }
+
         let imported = self.blocking(move |service| {
-            let about = FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
-            let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
+            let file_options =
+                FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
+            let columns =
+                columns.iter().flat_map(|list| list.split([';', '\n'])).filter(|column| !column.trim().is_empty());
             let mut options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
             options.feed = feed;
-            let (imported, layout) =
-                import_with_options(&service.catalog.formats, file, about, &options).map_err(PublishError::Intake)?;
+
+            let (imported, layout) = import_with_options(&service.catalog.formats, file, file_options, &options)
+                .map_err(PublishError::Intake)?;
             Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
         });
+
         let (media_type, document, notes, layout) = imported.await?;
         query.media_type = media_type.map(str::to_owned);
         Ok((document, notes, layout))

@@ -17,43 +17,54 @@ impl Publisher {
         &self,
         document: &[u8],
         floor: Option<&Marking>,
-        order: &PublishParameters,
+        parameters: &PublishParameters,
     ) -> Result<PlannedPublish, ServiceError> {
-        let mut parsed = read_with_warnings(self, self.format(order.media_type.as_deref()), document)?;
+        let mut parsed = read_with_warnings(self, self.format(parameters.media_type.as_deref()), document)?;
         if let Some(floor) = floor {
             let object = &mut parsed.object;
             object.marking = object.marking.merge(floor);
             object.units.change(|unit| unit.marking = unit.marking.merge(floor));
         }
-        let planned = plan_as_marked(self, parsed, order)?.pop();
+        let planned = plan_as_marked(self, parsed, parameters)?.pop();
         planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
     }
 
     /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
-    pub fn release_now(&self, mut planned: PlannedPublish, order: &PublishParameters) -> Result<(), ServiceError> {
+    pub fn release_now(&self, mut planned: PlannedPublish, parameters: &PublishParameters) -> Result<(), ServiceError> {
         self.check_may_publish()?;
         returning::screen_release(self, std::slice::from_mut(&mut planned), None)?;
-        let mut outcomes = execute(self, vec![planned], order).into_iter();
-        outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))
+
+        for outcome in execute(self, vec![planned], parameters) {
+            outcome_answer(self, outcome).map_err(|(_, error)| error)?;
+        }
+        Ok(())
     }
 
     /// The recipients of `unit` (default: the top-level unit) in a local object's newest version, with the strictest TLP each got.
     pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
         let published = PublishedVersion::find(self, id)?;
+
         let mut labels = Vec::new();
-        let mut position = unit.is_none().then_some(0);
-        for (number, known) in (0u32..).zip(published.units.iter()) {
-            labels.push(known.marking.tlp);
-            position = position.or((known.uuid.as_ref() == unit).then_some(number));
+        let mut unit_position = if unit.is_none() { Some(0) } else { None };
+        for (position, candidate) in (0u32..).zip(published.units.iter()) {
+            labels.push(candidate.marking.tlp);
+            if unit_position.is_none() && candidate.uuid.as_ref() == unit {
+                unit_position = Some(position);
+            }
         }
+        let Some(unit_position) = unit_position else { return Ok(BTreeMap::new()) };
+
         let mut holders = BTreeMap::new();
         for release in &published.releases {
-            for (at, recipient) in release.table.recipients.iter().enumerate() {
-                let given = release.given(at);
-                if position.is_some_and(|position| given.contains(&position)) {
-                    let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
-                    *strictest =
-                        given.iter().filter_map(|unit| labels.get(*unit as usize)).fold(*strictest, |a, b| a.max(*b));
+            for (index, recipient) in release.table.recipients.iter().enumerate() {
+                let given_units = release.given(index);
+                if !given_units.contains(&unit_position) {
+                    continue;
+                }
+
+                let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
+                for label in given_units.iter().filter_map(|position| labels.get(*position as usize)) {
+                    *strictest = Tlp::max(*strictest, *label);
                 }
             }
         }

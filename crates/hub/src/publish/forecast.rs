@@ -17,6 +17,26 @@ use crate::error::ServiceError;
 /// Maximum simulated changes per document. In practice a document changes once or twice.
 const CHANGES_MAX: usize = 16;
 
+/// A stored document whose markings may change.
+struct Task {
+    document: ObjectUuid,
+    /// The document whose change reaches it.
+    cause: ObjectUuid,
+    /// The position in the request of the document that began the chain of changes.
+    position: usize,
+    /// The number of changes that had been simulated when this task was queued.
+    queued_at: usize,
+}
+
+/// The last simulated change of a stored document.
+struct SimulatedChange {
+    /// As in [`Task`].
+    position: usize,
+    /// How often the document has changed.
+    count: usize,
+    description: AffectedObject,
+}
+
 /// For each document of a request, the stored ones that would be published again.
 pub(super) fn forecast(
     service: &Publisher,
@@ -25,6 +45,8 @@ pub(super) fn forecast(
 ) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
     let documents = if plans.len() > 1 { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
     let mut affected = vec![Vec::new(); plans.len()];
+
+    // Start with the direct dependents of each document that will not be refused.
     let mut contents = HashMap::new();
     let mut queue = VecDeque::new();
     for (position, (document, planned)) in documents.into_iter().zip(plans).enumerate() {
@@ -32,49 +54,72 @@ pub(super) fn forecast(
             let uuid = planned.plan.object;
             let content = content_of(document, planned);
             let found = dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
-            queue.extend(found.into_iter().map(|document| (document, uuid, position, 0)));
+            queue.extend(found.into_iter().map(|document| Task { document, cause: uuid, position, queued_at: 0 }));
             contents.insert(uuid, content);
         }
     }
     if queue.is_empty() {
         return Ok(affected);
     }
-    let mut lookup = StixLookup::new(service)?;
-    contents.iter().try_for_each(|(uuid, content)| lookup.add_unstored(*uuid, content.clone()))?;
+
+    for change in simulate_changes(service, queue, contents)?.into_values() {
+        if let Some(list) = affected.get_mut(change.position) {
+            list.push(change.description);
+        }
+    }
+    Ok(affected)
+}
+
+/// Re-marks the queued documents in memory and, transitively, the dependents of those that change.
+///
+/// `contents` has the documents of the request, which take the place of their stored versions.
+fn simulate_changes(
+    service: &Publisher,
+    mut queue: VecDeque<Task>,
+    mut contents: HashMap<ObjectUuid, Arc<OpenedStixDocument>>,
+) -> Result<BTreeMap<ObjectUuid, SimulatedChange>, ServiceError> {
     let requested = BTreeSet::from_iter(contents.keys().copied());
-    let mut results = BTreeMap::<ObjectUuid, (usize, usize, AffectedObject)>::new();
+    let mut lookup = StixLookup::new(service)?;
+    for (uuid, content) in &contents {
+        lookup.add_unstored(*uuid, content.clone())?;
+    }
+
     // A logical clock, so that a document is re-marked only once for all preceding changes.
     let mut clock = 0_usize;
     let mut marked_at = HashMap::new();
-    while let Some((uuid, cause, position, caused_at)) = queue.pop_front() {
-        let changes = results.get(&uuid).map_or(0, |(_, changes, _)| *changes);
-        if requested.contains(&uuid) || changes == CHANGES_MAX || marked_at.get(&uuid) >= Some(&caused_at) {
+    let mut changes = BTreeMap::<ObjectUuid, SimulatedChange>::new();
+
+    while let Some(Task { document: uuid, cause, position, queued_at }) = queue.pop_front() {
+        let count = changes.get(&uuid).map_or(0, |change| change.count);
+        let is_up_to_date = marked_at.get(&uuid) >= Some(&queued_at);
+        if requested.contains(&uuid) || count == CHANGES_MAX || is_up_to_date {
             continue;
         }
         marked_at.insert(uuid, clock);
+
         let mut next = match NextVersion::plan(&mut lookup, &uuid, Some(&cause)) {
             Ok(Some(next)) if next.is_due() => next,
             Err(error) if !next_version::is_permanent(&error) => return Err(error),
             _ => continue,
         };
         let content = content_of(&next.native, &next.planned);
-        let change = contents.get(&uuid).map(|before| graph::compare(&before.units, &content.units));
-        if change == Some(MarkingChange::None) {
+        if let Some(before) = contents.get(&uuid)
+            && graph::compare(&before.units, &content.units) == MarkingChange::None
+        {
             continue;
         }
+
+        // The document changes, so its own dependents may change too.
         clock += 1;
-        let found = dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
-        queue.extend(found.into_iter().map(|document| (document, uuid, position, clock)));
-        results.insert(uuid, (position, changes + 1, next.describe(service)?));
+        for document in dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)? {
+            queue.push_back(Task { document, cause: uuid, position, queued_at: clock });
+        }
+
+        changes.insert(uuid, SimulatedChange { position, count: count + 1, description: next.describe(service)? });
         lookup.add_unstored(uuid, content.clone())?;
         contents.insert(uuid, content);
     }
-    for (position, _, object) in results.into_values() {
-        if let Some(list) = affected.get_mut(position) {
-            list.push(object);
-        }
-    }
-    Ok(affected)
+    Ok(changes)
 }
 
 fn content_of(document: &[u8], planned: &PlannedPublish) -> Arc<OpenedStixDocument> {

@@ -53,6 +53,7 @@ impl PublishedVersion {
             ServiceError::not_found("an object of this hub with that UUID")
                 .hint("name the document itself if it is not published yet")
         })?;
+
         let mut releases = Vec::new();
         for copy in copies.iter().filter(|copy| copy.object.version == newest.object.version) {
             releases.extend(ReleaseRecord::read(service, &copy.object)?);
@@ -69,8 +70,10 @@ impl PublishedVersion {
             let lost = ServiceError::not_found_text("the content of its newest version was lost in a restore");
             return Err(lost.hint("publish the file again"));
         }
+
         let view = stored_view::open(&service.catalog, &newest.object)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
+
         let incomplete = || ServiceError::integrity("the stored object is incomplete");
         let is_imported = view.share().origin_proof.is_some();
         let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
@@ -152,6 +155,8 @@ pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObje
     let Some(record) = service.catalog.current(uuid)?.live() else {
         return Err(ServiceError::usage("the object is withdrawn"));
     };
+
+    // If a restore has lost the record of its release, only the hubs that are known to have it can be addressed.
     let published = PublishedVersion::find(service, uuid)?;
     let (parsed, PublishParameters { mut addressing, urgent, .. }) = match recipients(&service.catalog, &record)? {
         Recipients::Unknown(hubs) if published.releases.is_empty() => {
@@ -159,14 +164,16 @@ pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObje
         }
         _ => published.again()?,
     };
+
     for release in &published.releases {
         addressing.to.extend(&release.table.named);
         addressing.groups.extend(&release.table.situation.addressed_groups);
         addressing.only &= release.table.situation.only;
     }
+
     let media_type = Some(parsed.object.media_type.clone());
     let destroy_by = parsed.object.marking.destroy_by;
     let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
-    let order = PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..Default::default() };
-    Ok((parsed.object, order))
+    let parameters = PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..Default::default() };
+    Ok((parsed.object, parameters))
 }

@@ -16,6 +16,7 @@ use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
 use parking_lot::MutexGuard;
 use thiserror::Error;
+use zeroize::Zeroizing;
 
 pub use super::HoldCoordinator;
 use super::again::plan_held;
@@ -30,7 +31,7 @@ const ENTRY_BYTES_MAX: usize = 32 << 20;
 const LATE_SECONDS_MAX: u64 = 3_600;
 const RETRY_SECONDS: u64 = 10;
 /// Maximum sleep, so that changes to the wall clock are noticed.
-const LOOK_PERIOD: Duration = Duration::from_secs(30);
+const SLEEP_MAX: Duration = Duration::from_secs(30);
 
 /// A publish on hold, as listed. Its plan and document are stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -69,6 +70,7 @@ pub fn put(
     if service.store.queues.count(Queue::Hold, HOLDS_MAX)? >= HOLDS_MAX {
         return Err(PublishError::HoldsFull);
     }
+
     let since = service.log.now();
     let ApprovedPlan { file, publisher, approvers } = plan;
     let due = UnixSeconds(since.0.saturating_add(window_s));
@@ -76,6 +78,7 @@ pub fn put(
     let objects = tables().map(|table| (table.object, table.version)).collect();
     let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
     let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
+
     let entry = NewQueueEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
     let numbers = service.store.queues.enqueue(Queue::Hold, vec![entry])?;
     service.holds.changed.notify_one();
@@ -117,14 +120,16 @@ const LAST_CANCELLED: &str = "hold/last-cancelled";
 
 /// Cancels a publish before it is released.
 pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
-    let Some(_turn) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
+    let Some(_release_lock) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
     let entry = service.store.queues.entry(Queue::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
     let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
+
     let writer = service.log.writer.status();
     if held.due <= service.log.now() && writer.outstanding > 0 && !writer.halted {
         // An attempted release may still be queued in the writer; the store shows it only once it is signed.
         return Err(HoldError::GoingOut);
     }
+
     service.store.queues.remove(Queue::Hold, &[number])?;
     service.store.cursors.set_cursor(LAST_CANCELLED, &codec::encode(&(number.0, held.due)))?;
     Ok(held)
@@ -135,14 +140,16 @@ pub(crate) fn withhold(
     service: &Publisher,
     is_withdrawn: impl Fn(&(ObjectUuid, ObjectVersion)) -> bool,
 ) -> Result<(), HoldError> {
-    let affected =
+    let list_affected =
         || Ok::<_, HoldError>(list(service)?.into_iter().filter(|(_, held)| held.objects.iter().any(&is_withdrawn)));
+
     // Check before locking, so that an unrelated withdrawal does not wait for a release in progress.
-    if affected()?.next().is_none() {
+    if list_affected()?.next().is_none() {
         return Ok(());
     }
-    let _turn = service.holds.turn.lock();
-    for (number, mut held) in affected()? {
+
+    let _release_lock = service.holds.turn.lock();
+    for (number, mut held) in list_affected()? {
         if held.objects.iter().all(&is_withdrawn) {
             service.store.queues.remove(Queue::Hold, &[number])?;
         } else {
@@ -171,11 +178,11 @@ pub async fn run(service: Arc<Publisher>) {
     loop {
         let next = cresset_tasks::block_in_place(|| pass(&service));
         let pause = match next {
-            Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(LOOK_PERIOD),
-            Ok(None) => LOOK_PERIOD,
+            Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(SLEEP_MAX),
+            Ok(None) => SLEEP_MAX,
             Err(error) => {
                 tracing::error!(%error, "publishes on hold cannot be read");
-                LOOK_PERIOD
+                SLEEP_MAX
             }
         };
         // A minimum pause, so that a stopped clock cannot make this loop spin.
@@ -188,76 +195,78 @@ pub async fn run(service: Arc<Publisher>) {
 pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
     let mut next: Option<UnixSeconds> = None;
     for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
-        let again = if held.due > service.log.now() { Some(held.due) } else { release(service, number, held)? };
-        next = next.into_iter().chain(again).min();
+        let next_attempt = if held.due > service.log.now() { Some(held.due) } else { release(service, number, held)? };
+        next = next.into_iter().chain(next_attempt).min();
     }
     Ok(next)
 }
 
 /// Releases one publish, and returns the time of a retry if it needs one.
 fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
-    let _turn: MutexGuard<'_, ()> = service.holds.turn.lock();
+    // The lock keeps cancellations out from here on, but one may have come since the queue was listed.
+    let _release_lock: MutexGuard<'_, ()> = service.holds.turn.lock();
     if service.store.queues.entry(Queue::Hold, number)?.is_none() {
         return Ok(None);
     }
+
     match execute_held(service, number, &held) {
         Ok(()) => tracing::info!(number = number.0, "released a held publish"),
-        Err(HeldReleaseError::DealtWith) => {
+        Err(HeldReleaseError::AlreadyHandled) => {
             tracing::warn!(
                 number = number.0,
                 "a held publish was already released or cancelled before the database was restored"
             )
         }
-        Err(HeldReleaseError::ForNow(reason)) => {
+        Err(HeldReleaseError::Transient(reason)) => {
             tracing::warn!(number = number.0, %reason, "cannot release a held publish yet; will retry");
             return Ok(Some(UnixSeconds(service.log.now().0.saturating_add(RETRY_SECONDS))));
         }
-        Err(HeldReleaseError::ForGood(reason)) => {
+        Err(HeldReleaseError::Permanent(reason)) => {
             tracing::error!(number = number.0, %reason, "cannot release a held publish");
+
+            // It stays listed with the reason, so that the operator notices.
             let refused = HeldPublish { refused: Some(reason), ..held };
             service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&refused))?;
             return Ok(None);
         }
     }
+
     service.store.queues.remove(Queue::Hold, &[number])?;
     Ok(None)
 }
 
 enum HeldReleaseError {
     /// Already released or cancelled; the entry was restored from an older database.
-    DealtWith,
+    AlreadyHandled,
     /// Temporary; it is retried.
-    ForNow(String),
+    Transient(String),
     /// Permanent; needs an operator's attention.
-    ForGood(String),
+    Permanent(String),
 }
 
+/// Plans a publish again at the end of its hold window, and executes it. The error says whether to retry.
 fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), HeldReleaseError> {
-    if service.log.now().0 > held.due.0.saturating_add(LATE_SECONDS_MAX) {
-        let reason = "it was due more than an hour ago, while this hub was down or unable to release";
-        return Err(HeldReleaseError::ForGood(reason.to_owned()));
-    }
-    service.first_contact.check(service.log.now()).map_err(|refusal| HeldReleaseError::ForNow(refusal.message))?;
-    service.log.leaving.check().map_err(|refusal| HeldReleaseError::ForGood(refusal.message))?;
-    let packed = match service.store.queues.document(Queue::Hold, number) {
-        Ok(Some(packed)) => packed,
-        Ok(None) | Err(StoreError::Erased) => return Err(HeldReleaseError::DealtWith),
-        Err(error @ StoreError::DataKeys { .. }) => return Err(HeldReleaseError::ForGood(error.to_string())),
-        Err(error) => return Err(HeldReleaseError::ForNow(error.to_string())),
-    };
+    check_may_release(service, held)?;
+
+    let packed = load_packed_document(service, number)?;
     let (file, native) =
-        unpack(&packed).ok_or_else(|| HeldReleaseError::ForGood("its plan cannot be read".to_owned()))?;
+        unpack(&packed).ok_or_else(|| HeldReleaseError::Permanent("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
-    let (mut plans, order) = plan_held(service, native, &approved).map_err(fault)?;
-    super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
+
+    // The roster, the policy or the suppression list may have changed during the window.
+    let (mut plans, parameters) = plan_held(service, native, &approved).map_err(fault)?;
+    returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
+
     // Update review cases only at release, because a cancelled publish must not open or close any.
-    let settled = returning::open_review_cases(service, native, &plans, &order, held.publisher).map_err(fault)?;
-    for outcome in execute(service, plans, &order) {
+    let resolved_cases =
+        returning::open_review_cases(service, native, &plans, &parameters, held.publisher).map_err(fault)?;
+
+    for outcome in execute(service, plans, &parameters) {
         match outcome {
             ExecutionOutcome::Published(published) if is_kept(&published.answer) => {}
             ExecutionOutcome::Unreleased(_) => {}
             ExecutionOutcome::Published(_) => {
-                return Err(HeldReleaseError::ForNow("the log is not accepting entries at the moment".to_owned()));
+                return Err(HeldReleaseError::Transient("the log is not accepting entries at the moment".to_owned()));
             }
             ExecutionOutcome::Refused(planned, error) => {
                 tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
@@ -265,12 +274,34 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
             }
         }
     }
-    settled.clear(&service.review, &BTreeSet::new()).map_err(|error| HeldReleaseError::ForNow(error.to_string()))
+
+    resolved_cases
+        .clear(&service.review, &BTreeSet::new())
+        .map_err(|error| HeldReleaseError::Transient(error.to_string()))
+}
+
+fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), HeldReleaseError> {
+    if service.log.now().0 > held.due.0.saturating_add(LATE_SECONDS_MAX) {
+        let reason = "it was due more than an hour ago, while this hub was down or unable to release";
+        return Err(HeldReleaseError::Permanent(reason.to_owned()));
+    }
+
+    service.first_contact.check(service.log.now()).map_err(|refusal| HeldReleaseError::Transient(refusal.message))?;
+    service.log.leaving.check().map_err(|refusal| HeldReleaseError::Permanent(refusal.message))
+}
+
+fn load_packed_document(service: &Publisher, number: QueueNumber) -> Result<Zeroizing<Vec<u8>>, HeldReleaseError> {
+    match service.store.queues.document(Queue::Hold, number) {
+        Ok(Some(packed)) => Ok(packed),
+        Ok(None) | Err(StoreError::Erased) => Err(HeldReleaseError::AlreadyHandled),
+        Err(error @ StoreError::DataKeys { .. }) => Err(HeldReleaseError::Permanent(error.to_string())),
+        Err(error) => Err(HeldReleaseError::Transient(error.to_string())),
+    }
 }
 
 fn fault(error: PublishError) -> HeldReleaseError {
     let reason = error.to_string();
-    if error.is_passing() { HeldReleaseError::ForNow(reason) } else { HeldReleaseError::ForGood(reason) }
+    if error.is_passing() { HeldReleaseError::Transient(reason) } else { HeldReleaseError::Permanent(reason) }
 }
 
 /// Why the publishes on hold cannot be read or changed.

@@ -39,24 +39,25 @@ pub(super) fn newest_held(
     }
     let pruned = PrunedEditions::load(&service.catalog, &newest.object.uuid, records)?;
 
-    let mut held = BTreeMap::new();
+    // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
+    let mut by_version = BTreeMap::new();
     for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
         for release in releases_of(&service.catalog, record)? {
-            let found: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
-            if found.is_empty() {
+            let recipients: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
+            if recipients.is_empty() {
                 continue;
             }
 
             let version = record.object.version;
             let is_served = is_served_by_holders(service, record, &release.class)?;
             let holders = VersionHolders { version, class: release.class, hubs: BTreeSet::new(), is_served };
-            held.entry(version).or_insert(holders).hubs.extend(found);
+            by_version.entry(version).or_insert(holders).hubs.extend(recipients);
         }
         if hubs.is_empty() {
             break;
         }
     }
-    Ok(held.into_values().collect())
+    Ok(by_version.into_values().collect())
 }
 
 /// The recipients of one release, and the class of its top-level unit.
@@ -108,25 +109,29 @@ struct PrunedEditions {
 }
 
 impl PrunedEditions {
+    /// Loads the cache of a feed, and adds the editions that were pruned since it was saved. `records` are oldest
+    /// first.
     fn load(catalog: &Catalog, feed: &ObjectUuid, records: &[ObjectRecord]) -> Result<Self, StoreError> {
-        let Some(last) = catalog.last_pruned(feed)? else { return Ok(Self::default()) };
+        let Some(last_pruned) = catalog.last_pruned(feed)? else { return Ok(Self::default()) };
+
+        // A missing or damaged cache is rebuilt from the start.
         let key = format!("{PRUNED}{}", feed.hyphenated());
         let row = catalog.store.cursors.cursor(&key)?;
         let mut cache: Self = row.and_then(|row| minicbor::decode(&row).ok()).unwrap_or_default();
-        if cache.last >= Some(last) {
+        if cache.last >= Some(last_pruned) {
             return Ok(cache);
         }
 
         for record in records {
             let version = record.object.version;
-            if Some(version) <= cache.last || version > last {
+            if Some(version) <= cache.last || version > last_pruned {
                 continue;
             }
             for release in releases_of(catalog, record)? {
                 cache.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
             }
         }
-        cache.last = Some(last);
+        cache.last = Some(last_pruned);
 
         if !catalog.store.is_read_only() {
             catalog.store.cursors.set_cursor(&key, &codec::encode(&cache))?;

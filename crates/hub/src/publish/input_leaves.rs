@@ -20,13 +20,13 @@ pub(super) fn add_to_table(
     table: &mut Vec<u8>,
 ) -> Result<(), StoreError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(()) };
-    let room = RELEASE_AUDIT_BYTES_MAX.saturating_sub(table.len() + ITEM_BYTES_MAX) / ITEM_BYTES_MAX;
-    if room == 0 {
+    let leaves_max = RELEASE_AUDIT_BYTES_MAX.saturating_sub(table.len() + ITEM_BYTES_MAX) / ITEM_BYTES_MAX;
+    if leaves_max == 0 {
         return Ok(());
     }
 
     let mut leaves = Vec::new();
-    for source in sources.iter().take(room) {
+    for source in sources.iter().take(leaves_max) {
         let copies = service.store.version_records(&source.uuid, source.version)?;
         let Some(copy) = copies.iter().find(|copy| copy.origin == source.origin) else { continue };
 
@@ -38,7 +38,7 @@ pub(super) fn add_to_table(
         }
     }
 
-    // The table has fewer than 23 entries, so its first byte holds their number.
+    // Append one entry to the CBOR map. It has fewer than 23 entries, so its first byte holds their number.
     if let Some(head) = table.first_mut() {
         *head += 1;
         table.extend(codec::encode(&EXTENSION_KEY));

@@ -91,14 +91,18 @@ pub(super) fn identify_edition(
     owner: Option<ObjectUuid>,
 ) -> Result<ScreenedEdition, PublishError> {
     let secret = secret(service)?;
-    let erased = service.suppressions.values();
+    let erased_values = service.suppressions.values();
     let screener = service.suppressions.screening()?.map(RefCell::new);
+
+    // The parser's callback can neither fail nor mutate, so it leaves its findings in these cells.
     let withdrawn = RefCell::new(BTreeSet::new());
     let failure = Cell::new(None);
     let is_erased = |text: &str| {
-        if !erased.is_empty() && erased.is_in_content(text) {
+        if !erased_values.is_empty() && erased_values.is_in_content(text) {
             return true;
         }
+
+        // Other hubs' erasures are known here only through their withdrawals.
         let Some(screener) = &screener else { return false };
         match screener.borrow_mut().withdrawn_with_cell(text) {
             Ok(None) => return false,
@@ -114,11 +118,14 @@ pub(super) fn identify_edition(
     if let Some(error) = failure.take() {
         return Err(error.into());
     }
+
     let edition = edition
         .ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))?;
     Ok(ScreenedEdition { edition, withdrawn: withdrawn.into_inner() })
 }
 
+/// Normalises a document, and writes the operator's label, distribution and a version into each event that needs
+/// them. Also returns what was changed, for the audit record.
 fn amend(
     service: &Publisher,
     format: &dyn Format,
@@ -131,30 +138,38 @@ fn amend(
     if related::applies_to(format) {
         normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
     }
+
     if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
         return Ok((normalised.document, EventAmendments::new()));
     }
+
     let mut edits = Vec::new();
     let mut amendments = EventAmendments::new();
     for event in format.summarise(&normalised.document)? {
         let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
+
+        // An option counts only for the events that it changes.
         let label = options.label.filter(|label| event.takes_label(*label));
         let level = options.distribution.filter(|level| event.takes_distribution(*level));
-        let wanted = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
-        let is_overridden = wanted != Overrides::default();
+        let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
+        let is_overridden = requested != Overrides::default();
+
+        // Versions are immutable, so other overrides may need a later one than the event states.
         let stated = event.timestamp.map(ObjectVersion);
-        let content = event.digest.unwrap_or_default();
+        let content_digest = event.digest.unwrap_or_default();
         let version = match stated {
-            Some(stated) if is_overridden => version_with(service, &uuid, stated, &wanted)?,
+            Some(stated) if is_overridden => version_with(service, &uuid, stated, &requested)?,
             Some(stated) => stated,
-            None => version_of_content(service, &uuid, &secret, content, &wanted, options)?,
+            None => version_of_content(service, &uuid, &secret, content_digest, &requested, options)?,
         };
+
         let stated_version = stated.filter(|stated| *stated != version);
-        let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
+        let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
         let warning = unapplied(&event, options);
         amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
+
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
@@ -196,15 +211,16 @@ fn version_with(
     service: &Publisher,
     uuid: &ObjectUuid,
     stated: ObjectVersion,
-    wanted: &Overrides,
+    requested: &Overrides,
 ) -> Result<ObjectVersion, PublishError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
     let record = service.store.logs.audit_part(&newest.object.log, newest.object.index)?;
     let before = record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default();
     let newest = newest.object.version;
+
     Ok(if before.stated_version.unwrap_or(newest) != stated {
         stated
-    } else if (before.label, before.distribution) == (wanted.label, wanted.distribution) {
+    } else if (before.label, before.distribution) == (requested.label, requested.distribution) {
         newest
     } else {
         ObjectVersion(newest.0.saturating_add(VERSION_STEP))
@@ -217,25 +233,33 @@ fn version_of_content(
     service: &Publisher,
     uuid: &ObjectUuid,
     secret: &[u8; 32],
-    content: [u8; 32],
-    wanted: &Overrides,
+    content_digest: [u8; 32],
+    overrides: &Overrides,
     options: IntakeOptions,
 ) -> Result<ObjectVersion, PublishError> {
-    let digest = domain::NATIVE.digest(&[&secret[..], &content[..], &codec::encode(wanted)[..]]);
-    let remembered = numbered(service, uuid)?.map(|(version, of)| (version, of == digest));
-    let newest = own_versions(&service.catalog, uuid)?.pop();
-    let is_marked_otherwise = newest.as_ref().map_or(Ok(false), |record| lacks_marking(service, record, options))?;
-    let is_due = newest.as_ref().map_or(Ok(false), |record| needs_renewal(service, record))?;
-    let newest = newest.map(|record| record.object.version.0);
-    // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
-    let is_usable = |version| {
-        (Some(version) > newest || (Some(version) == newest && !is_marked_otherwise && !is_due))
-            && !service.suppressions.is_allowed(uuid, ObjectVersion(version))
-    };
-    if let Some((version, true)) = remembered.filter(|(version, _)| is_usable(*version)) {
-        return Ok(ObjectVersion(version));
+    let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
+    let last_assigned = numbered(service, uuid)?;
+
+    let mut newest_stored = None;
+    let mut is_outdated = false;
+    if let Some(record) = own_versions(&service.catalog, uuid)?.pop() {
+        newest_stored = Some(record.object.version.0);
+        is_outdated |= lacks_marking(service, &record, options)?;
+        is_outdated |= needs_renewal(service, &record)?;
     }
-    let last = newest.max(remembered.map(|(version, _)| version));
+
+    // The same content keeps its version, if that is not stored yet or is still good.
+    if let Some((version, assigned_digest)) = &last_assigned {
+        let is_current = Some(*version) > newest_stored || (Some(*version) == newest_stored && !is_outdated);
+        // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
+        let is_usable = is_current && !service.suppressions.is_allowed(uuid, ObjectVersion(*version));
+        if is_usable && *assigned_digest == digest {
+            return Ok(ObjectVersion(*version));
+        }
+    }
+
+    // Otherwise take the current time, but stay above every earlier version.
+    let last = newest_stored.max(last_assigned.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
     service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))

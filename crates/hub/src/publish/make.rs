@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::sync::Arc;
 use std::{panic, thread};
 
@@ -12,17 +11,14 @@ use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
 use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
-use cresset_protocol::limits::{OBJECT_BYTES_MAX, RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::ids::{Binding, HubId, LeafIndex};
+use cresset_protocol::limits::{RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
-use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
-use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
-use cresset_protocol::object::marking::Marking;
-use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::redact::with_explicit_salts;
-use cresset_protocol::object::view::{View, compressed};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::publish_share::ParentRef;
+use cresset_protocol::object::view::compressed;
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
@@ -30,13 +26,12 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{NewLeaf, SpooledBytes, StoreError};
 
 use super::derived::{parents_of_views, share_with};
-use super::imported::ForeignView;
 use super::limits::DELIVERY_BYTES_MAX;
 use super::patches::patch_for;
 use super::supersede::{SupersessionNotice, notice_key};
+use super::view_source::{OutgoingView, ViewSource, content_of};
 use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher, input_leaves, logged_owner};
-use crate::catalog::ownership::{UNKNOWN_ROOT, accepted_versions};
-use crate::catalog::stored_view::{self, StoredViewError};
+use crate::catalog::stored_view;
 use crate::catalog::{ObjectIdentity, ObjectIndexData};
 use crate::log::audiences::{named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
@@ -58,44 +53,18 @@ pub(super) struct ObjectLeaves {
 impl ObjectLeaves {
     /// Total size of the envelopes and local copies awaiting the append.
     pub(super) fn bytes(&self) -> u64 {
-        let of = |leaf: &NewLeaf| {
+        let leaf_bytes = |leaf: &NewLeaf| {
             leaf.envelope.as_ref().map_or(0, SpooledBytes::len)
                 + leaf.object.as_ref().map_or(0, |object| object.payload.len())
         };
-        self.leaves.iter().map(of).sum()
+        self.leaves.iter().map(leaf_bytes).sum()
     }
-}
 
-/// The source from which an object's views are built.
-enum ViewSource<'p> {
-    /// The attribute tree of a local object.
-    Tree(Box<AttributeTree<'p>>),
-    Foreign(&'p ForeignView),
-}
-
-impl ViewSource<'_> {
-    fn share(&self, object: &CtiObject, marking: Marking) -> PublishShare {
-        match self {
-            Self::Tree(tree) => PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), marking),
-            Self::Foreign(foreign) => foreign.share(marking),
+    /// Discards the new audience keys after a failure. Their grants never reach the log, and must not count against the hourly limit.
+    pub(super) fn forget_granted_keys(&self, service: &Publisher) {
+        for key in &self.granted {
+            service.log.audiences.forget(key);
         }
-    }
-
-    /// A version keeps its seed tree, also if it was imported or the wire version was lowered. It then gets explicit salts.
-    fn cut(
-        &self,
-        snapshot: &MembershipSnapshot,
-        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
-    ) -> Result<OutgoingView<'_>, PublishError> {
-        let sent = match (self, snapshot.roster.body().allows_compact_views()) {
-            (Self::Tree(tree), true) => OutgoingView::View(tree.view_attributes(keep)?),
-            (Self::Tree(tree), false) => OutgoingView::View(tree.view_without_seed_tree(keep)?),
-            (Self::Foreign(foreign), true) => OutgoingView::Bytes(foreign.cut(keep)?),
-            (Self::Foreign(foreign), false) => {
-                OutgoingView::Bytes(with_explicit_salts(foreign.cut(keep)?, foreign.view.share())?)
-            }
-        };
-        sent.within_limit()
     }
 }
 
@@ -111,50 +80,32 @@ pub(super) fn make(
         // The local copy of the earlier release stays the only one.
         return leaves_of(service, snapshot, maker, planned, &content_of(service, planned, has_versions)?);
     }
+
     let object = &planned.parsed.object;
     let identity =
         ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
-    let index = || service.catalog.index_units(identity, &object.units);
+    let build_index = || service.catalog.index_units(identity, &object.units);
+
     thread::scope(|scope| {
+        // A large object is indexed on a second thread, while this one hashes and encrypts it.
         let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
-        let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, index).ok()).flatten();
-        let indexed = || helper.map_or_else(index, |it| it.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
-        let content = content_of(service, planned, has_versions)?;
-        let mut made = leaves_of(service, snapshot, maker, planned, &content)?;
-        // On failure, the new key grants never reach the log, so discard their keys.
-        let forget_keys = |_: &PublishError| made.granted.iter().for_each(|key| service.log.audiences.forget(key));
-        let own_copy = own_object(service, object, &content, indexed).inspect_err(forget_keys)?;
-        if let Some(release) = made.leaves.first_mut() {
+        let indexer = if is_large { thread::Builder::new().spawn_scoped(scope, build_index).ok() } else { None };
+        let finish_index = || match indexer {
+            Some(indexer) => indexer.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+            None => build_index(),
+        };
+
+        let source = content_of(service, planned, has_versions)?;
+        let mut append = leaves_of(service, snapshot, maker, planned, &source)?;
+
+        // The local copy is stored together with the RELEASE leaf, which is the first.
+        let own_copy =
+            own_object(service, object, &source, finish_index).inspect_err(|_| append.forget_granted_keys(service))?;
+        if let Some(release) = append.leaves.first_mut() {
             release.object = Some(own_copy);
         }
-        Ok(made)
+        Ok(append)
     })
-}
-
-fn content_of<'p>(
-    service: &Publisher,
-    planned: &'p PlannedPublish,
-    has_versions: bool,
-) -> Result<ViewSource<'p>, PublishError> {
-    let object = &planned.parsed.object;
-    if has_versions {
-        refuse_foreign_version(service, object)?;
-    }
-    let (root, source) = if let Some(foreign) = planned.foreign.as_deref() {
-        (foreign.view.share().object_root, ViewSource::Foreign(foreign))
-    } else {
-        let seed = match planned.seed.clone() {
-            Some(seed) => seed,
-            None if has_versions => seed_of(service, object)?,
-            None => new_seed(service, object),
-        };
-        let tree = AttributeTree::build(object, seed)?;
-        (tree.object_root(), ViewSource::Tree(Box::new(tree)))
-    };
-    if has_versions {
-        refuse_other_content(service, object, root)?;
-    }
-    Ok(source)
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
@@ -163,67 +114,103 @@ pub(super) fn add_notice(
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
     notice: &SupersessionNotice,
-    to: &mut ObjectLeaves,
+    append: &mut ObjectLeaves,
 ) -> Result<(), PublishError> {
     let SupersessionNotice { held, planned } = notice;
-    let content = content_of(service, planned, false)?;
-    let mut made = leaves_of(service, snapshot, maker, planned, &content)?;
-    let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
-    keyed.zip(&planned.plan.views).for_each(|(key, view)| *key = notice_key(&planned.plan.object, *held, &view.hubs));
-    to.leaves.append(&mut made.leaves);
-    to.granted.append(&mut made.granted);
+    let source = content_of(service, planned, false)?;
+    let mut notice_leaves = leaves_of(service, snapshot, maker, planned, &source)?;
+
+    let keys = notice_leaves.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
+    for (key, view) in keys.zip(&planned.plan.views) {
+        *key = notice_key(&planned.plan.object, *held, &view.hubs);
+    }
+
+    append.leaves.append(&mut notice_leaves.leaves);
+    append.granted.append(&mut notice_leaves.granted);
     Ok(())
 }
 
+/// Builds the RELEASE leaf, which records the policy decision, and then the encrypted leaves of each view.
 fn leaves_of(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
     planned: &PlannedPublish,
-    whole: &ViewSource<'_>,
+    source: &ViewSource<'_>,
 ) -> Result<ObjectLeaves, PublishError> {
-    let object = &planned.parsed.object;
-    let strictest = object.strictest_marking();
     // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
     let release = release_leaf(service, maker, snapshot, planned)?;
-    let release_commitment = release.entry.leaf.commitment;
-    let mut leaves = vec![release];
-    let mut granted = Vec::new();
-    let mut views = Vec::new();
-    let schema = service.catalog.formats.schema(&object.media_type);
+    let strictest = planned.parsed.object.strictest_marking();
+    let audit = PublishAudit { release: release.entry.leaf.commitment, strictest };
+    let mut append = ObjectLeaves { leaves: vec![release], ..ObjectLeaves::default() };
+
     let parents = parents_of_views(service, planned)?;
-    let added = planned.plan.views.iter().enumerate().try_for_each(|(number, view)| {
-        let payload = whole.cut(snapshot, &view.payload_filter_in(schema, object))?;
-        let patch = patch_for(service, snapshot, planned, view, &payload);
-        let smaller = patch.or_else(|| compress(snapshot, object, view, &payload));
-        let payload = smaller.map_or(payload, |bytes| OutgoingView::Bytes(Cow::Owned(bytes)));
-        let share = whole.share(object, view.marking.clone());
-        let share = match planned.history.as_deref() {
-            Some((history, _)) => history.encode_share(share),
-            None => share_with(share, parents.get(number)),
-        };
-        let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
-        let content = ViewContent { share, audit: audit.to_bytes(), payload };
+    let builder = ViewBuilder { service, snapshot, maker, planned, source, audit, parents };
+    for (number, view) in planned.plan.views.iter().enumerate() {
+        if let Err(error) = builder.add_view(number, view, &mut append) {
+            append.forget_granted_keys(service);
+            return Err(error);
+        }
+    }
+    Ok(append)
+}
+
+/// What the views of one release have in common.
+struct ViewBuilder<'a> {
+    service: &'a Publisher,
+    snapshot: &'a MembershipSnapshot,
+    maker: &'a LeafMaker<'a>,
+    planned: &'a PlannedPublish,
+    source: &'a ViewSource<'a>,
+    audit: PublishAudit,
+    /// The inputs that each view may name, in plan order.
+    parents: Vec<BTreeSet<ParentRef>>,
+}
+
+impl ViewBuilder<'_> {
+    /// Encrypts a view and adds its leaf, after a key grant if its audience is new.
+    fn add_view(&self, number: usize, view: &PlannedView, append: &mut ObjectLeaves) -> Result<(), PublishError> {
+        let Self { service, snapshot, maker, planned, .. } = *self;
+        let content = self.build_content(number, view)?;
+
         let leaf = match view.carriage {
             DeliveryMode::Audience => {
-                let grant = service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
-                if let Some(leaf) = grant.grant {
-                    granted.push(grant.key.clone());
-                    leaves.push(leaf);
+                let audience =
+                    service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
+                if let Some(grant_leaf) = audience.grant {
+                    append.granted.push(audience.key.clone());
+                    append.leaves.push(grant_leaf);
                 }
-                announced_view(service, maker, view, content, &grant.key)?
+                announced_view(service, maker, view, content, &audience.key)?
             }
             DeliveryMode::Direct => direct_view(maker, snapshot, view, content)?,
         };
+
         let bytes = leaf.envelope.as_ref().map_or(0, SpooledBytes::len);
-        views.push(PublishedViewLeaf { view: number, position: leaves.len(), bytes });
-        let key = publish_key(object, view);
-        leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
-        Ok::<(), PublishError>(())
-    });
-    // On failure, the new key grants never reach the log and must not count against the hourly limit.
-    added.inspect_err(|_| granted.iter().for_each(|key| service.log.audiences.forget(key)))?;
-    Ok(ObjectLeaves { leaves, views, granted })
+        append.views.push(PublishedViewLeaf { view: number, position: append.leaves.len(), bytes });
+        append.leaves.push(NewLeaf { publish_key: Some(publish_key(&planned.parsed.object, view)), ..leaf });
+        Ok(())
+    }
+
+    /// Builds the plaintext of a view: the units that its hubs may have, and its metadata.
+    fn build_content(&self, number: usize, view: &PlannedView) -> Result<ViewContent<'_>, PublishError> {
+        let Self { service, snapshot, planned, source, .. } = *self;
+        let object = &planned.parsed.object;
+        let schema = service.catalog.formats.schema(&object.media_type);
+
+        let mut payload = source.cut(snapshot, &view.payload_filter_in(schema, object))?;
+        let patch = patch_for(service, snapshot, planned, view, &payload);
+        if let Some(smaller) = patch.or_else(|| compress(snapshot, object, view, &payload)) {
+            payload = OutgoingView::Bytes(Cow::Owned(smaller));
+        }
+
+        let share = source.share(object, view.marking.clone());
+        let share = match planned.history.as_deref() {
+            Some((history, _)) => history.encode_share(share),
+            None => share_with(share, self.parents.get(number)),
+        };
+        Ok(ViewContent { share, audit: self.audit.to_bytes(), payload })
+    }
 }
 
 /// Compresses an announced view of an IntelMQ batch. Other objects are sent again with each edit, which would let a contributor probe
@@ -241,6 +228,7 @@ fn compress(
     if !applies {
         return None;
     }
+
     match payload {
         OutgoingView::View(view) => compressed::compress(&view.to_bytes()),
         OutgoingView::Bytes(bytes) => compressed::compress(bytes),
@@ -251,34 +239,6 @@ struct ViewContent<'v> {
     share: Vec<u8>,
     audit: Vec<u8>,
     payload: OutgoingView<'v>,
-}
-
-enum OutgoingView<'v> {
-    View(View<'v>),
-    Bytes(Cow<'v, [u8]>),
-}
-
-impl OutgoingView<'_> {
-    fn within_limit(self) -> Result<Self, PublishError> {
-        let bytes = self.payload_bytes();
-        if bytes > OBJECT_BYTES_MAX { Err(PublishError::TooLarge(bytes)) } else { Ok(self) }
-    }
-}
-
-impl Payload for OutgoingView<'_> {
-    fn payload_bytes(&self) -> u64 {
-        match self {
-            Self::View(view) => view.bytes(),
-            Self::Bytes(bytes) => bytes.len() as u64,
-        }
-    }
-
-    fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
-        match self {
-            Self::View(view) => view.write_to(out),
-            Self::Bytes(bytes) => out.write_all(bytes),
-        }
-    }
 }
 
 fn announced_view(
@@ -313,6 +273,7 @@ fn direct_view(
     Ok(maker.direct(record, &header, body, &view.hubs))
 }
 
+/// Builds the private RELEASE leaf, from which an auditor can replay the policy decision of a plan.
 fn release_leaf(
     service: &Publisher,
     maker: &LeafMaker<'_>,
@@ -321,17 +282,24 @@ fn release_leaf(
 ) -> Result<NewLeaf, PublishError> {
     let plan = &planned.plan;
     let mut audit = plan.audit.to_record(planned.interventions())?;
-    // If the import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
-    let kept = planned.foreign.as_deref().filter(|_| plan.views.is_empty());
-    if let Some(foreign) = kept.filter(|_| audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX) {
+
+    // If an import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
+    let has_room = audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX;
+    if let Some(foreign) = &planned.foreign
+        && plan.views.is_empty()
+        && has_room
+    {
         cresset_federation::add_kept_share(&mut audit, foreign.view.share());
     }
+
+    // Add what a restored hub needs to rebuild its rows from the log.
     if let Some((history, _)) = planned.history.as_deref() {
         history.add_to_table(&mut audit)?;
     } else {
         logged_owner::add_to_table(service, planned, &mut audit)?;
         input_leaves::add_to_table(service, planned, &mut audit)?;
     }
+
     let share = ReleaseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,
@@ -351,16 +319,18 @@ fn release_leaf(
 fn own_object(
     service: &Publisher,
     object: &CtiObject,
-    content: &ViewSource<'_>,
-    indexed: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
+    source: &ViewSource<'_>,
+    finish_index: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
 ) -> Result<NewObject, PublishError> {
     let strictest = object.strictest_marking();
-    let (share, full, units, verified) = match content {
+
+    // A local object is stored with all its units, an imported one as the view that this hub accepted.
+    let (share, full_view, units, verified) = match source {
         ViewSource::Tree(tree) => {
-            let share = content.share(object, strictest.clone());
-            let full = tree.full_view();
-            let verified = service.catalog.proven.note_digested(&full, &share);
-            (share, OutgoingView::View(full), &object.units, verified)
+            let share = source.share(object, strictest.clone());
+            let full_view = tree.full_view();
+            let verified = service.catalog.proven.note_digested(&full_view, &share);
+            (share, OutgoingView::View(full_view), &object.units, verified)
         }
         ViewSource::Foreign(foreign) => (
             foreign.view.share().clone(),
@@ -369,13 +339,16 @@ fn own_object(
             Some(foreign.digest),
         ),
     };
-    let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
-    let full = full.within_limit()?;
-    let mut payload = service.store.objects.view_writer(&name)?;
-    let written = stored_view::write_front(&share.to_bytes(), full.payload_bytes(), &mut payload);
-    written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
+
+    let reference = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
+    let full_view = full_view.within_limit()?;
+    let mut writer = service.store.objects.view_writer(&reference)?;
+    stored_view::write_front(&share.to_bytes(), full_view.payload_bytes(), &mut writer)
+        .map_err(StoreError::of_stream)?;
+    full_view.write_to(&mut writer).map_err(StoreError::of_stream)?;
+
     let record = ObjectRecord {
-        object: name,
+        object: reference,
         origin: service.me,
         standing: ObjectStatus::Own,
         stored: service.log.now(),
@@ -389,61 +362,8 @@ fn own_object(
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
     };
-    let payload = payload.finish(units, None)?;
-    Ok(service.catalog.new_indexed_object(record, indexed()?, payload, verified))
-}
-
-/// Reuses the seed of an already published version, so that releasing it to more hubs yields the same root.
-fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
-    let published = service.store.catalog.object_records(&object.uuid)?;
-    let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
-    for record in published.iter().filter(is_it).filter(|record| !record.is_content_lost()) {
-        match stored_view::open(&service.catalog, &record.object) {
-            Ok(view) => {
-                if let Some(seed) = view.and_then(|view| view.seed().cloned()) {
-                    return Ok(seed);
-                }
-            }
-            // Fail instead of generating a new seed, which would give the same version a different root hash.
-            Err(StoredViewError::Store(error)) => return Err(error.into()),
-            Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
-        }
-    }
-    Ok(new_seed(service, object))
-}
-
-/// The seed of a version that is not stored, for the best scheme that every hub reads. If a restore has lost the version, the same
-/// document gets the root that its recipients know.
-fn new_seed(service: &Publisher, object: &CtiObject) -> AttributeSeed {
-    let allows_tree = service.membership.snapshot().roster.body().allows_compact_views();
-    if allows_tree { service.secrets.tree_seed(object) } else { service.secrets.flat_seed(object) }
-}
-
-/// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
-fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
-    let versions = accepted_versions(&service.store, &object.uuid)?;
-    match versions.iter().find(|record| record.origin != service.me) {
-        Some(record) => {
-            let origin = service.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
-            Err(PublishError::ForeignObject { uuid: object.uuid.hyphenated(), owner: origin.unwrap_or_default() })
-        }
-        None => match versions.iter().map(|record| record.object.version).max() {
-            Some(newest) if newest > object.version => {
-                Err(PublishError::OldVersion { uuid: object.uuid.hyphenated(), newest, offered: object.version })
-            }
-            _ => Ok(()),
-        },
-    }
-}
-
-/// Rejects different content or markings under an existing version, which recipients would hold for review.
-fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
-    let versions = service.store.catalog.object_records(&object.uuid)?;
-    let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
-    match versions.iter().filter(is_it).any(|record| ![root, UNKNOWN_ROOT].contains(&record.object_root)) {
-        true => Err(PublishError::OtherContent { uuid: object.uuid.hyphenated(), version: object.version }),
-        false => Ok(()),
-    }
+    let payload = writer.finish(units, None)?;
+    Ok(service.catalog.new_indexed_object(record, finish_index()?, payload, verified))
 }
 
 /// The idempotency key, over object, version, units and recipients.

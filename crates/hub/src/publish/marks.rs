@@ -19,7 +19,8 @@ pub(super) fn apply_labels(
     answers.apply_signs(format, parsed).map_err(PublishError::Parse)
 }
 
-/// Runs the detectors, which split units.
+/// Runs the detectors, which split units, and warns of units that are restricted because they repeat a restricted
+/// value.
 pub(super) fn apply_detectors(
     service: &Publisher,
     format: &dyn Format,
@@ -27,6 +28,7 @@ pub(super) fn apply_detectors(
     parsed: &mut ParsedObject,
 ) -> Result<(), PublishError> {
     let mut repeats = service.detectors.examine_in(format.schema(), &mut parsed.object)?;
+
     // Copies of ATT&CK word its copyright notice differently. A unit that inherits only that still goes to everybody.
     let object = &parsed.object;
     let is_limited = |marking: &Marking| !differs_only_in_licences(marking, &object.marking);
@@ -34,11 +36,15 @@ pub(super) fn apply_detectors(
     if repeats.further > 0 && !object.units.markings().any(is_limited) {
         repeats.further = 0;
     }
+
     answers.apply_roles(format, &mut parsed.object);
-    parsed.warnings.extend(repeats.listed.into_iter().map(|RepeatedValue { unit, type_name, source, restriction }| {
-        Warning::Repeats { unit, type_name, source_unit: source, restriction }
-    }));
-    parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
+
+    for RepeatedValue { unit, type_name, source, restriction } in repeats.listed {
+        parsed.warnings.push(Warning::Repeats { unit, type_name, source_unit: source, restriction });
+    }
+    if repeats.further > 0 {
+        parsed.warnings.push(Warning::MoreRepeats(repeats.further));
+    }
     Ok(())
 }
 

@@ -10,8 +10,9 @@ use super::PublishError;
 use crate::order::PublishParameters;
 
 /// Whether the request or its saved plan opts in to private matching.
-pub(super) fn is_asked(object: &CtiObject, order: &PublishParameters) -> bool {
-    order.matchable || order.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
+pub(super) fn is_asked(object: &CtiObject, parameters: &PublishParameters) -> bool {
+    parameters.matchable
+        || parameters.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
 }
 
 pub(super) fn is_marked(object: &CtiObject) -> bool {

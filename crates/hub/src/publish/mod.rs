@@ -1,4 +1,6 @@
 //! Publishing: a document is parsed into units, policy plans who gets which, and each per-recipient view is encrypted and logged.
+//!
+//! Start reading at `dispatch.rs`, which lists the steps and what each of them refuses.
 
 mod affected;
 mod again;
@@ -6,6 +8,7 @@ pub mod approvals;
 mod attachment;
 pub(crate) mod backfill;
 pub(crate) mod behind;
+mod class_index;
 pub(crate) mod derived;
 mod destroy_by;
 mod dispatch;
@@ -37,7 +40,9 @@ mod numbering;
 mod obstacle;
 mod owners;
 pub(crate) mod patches;
+mod pipeline;
 mod planning;
+mod prepare;
 pub mod queued;
 mod reading;
 pub(crate) mod rebuild;
@@ -63,6 +68,7 @@ pub mod submit;
 mod supersede;
 pub mod unconfirmed;
 mod under_way;
+mod view_source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,10 +112,10 @@ pub use drafts::DraftBase;
 pub use error::{InputError, InputErrorKind, PublishError};
 pub use gateways::KnownVersion;
 pub use owners::OwnershipClaim;
+pub(crate) use prepare::{check_quality, check_second_person};
 pub use republish::MarkingAnswers;
 pub(crate) use restriction::preview;
 pub use rounds::execute;
-pub(crate) use rounds::{check_quality, check_second_person};
 pub use under_way::{ObjectLockGuard, ObjectLocks};
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
@@ -211,6 +217,51 @@ pub struct Publisher {
 }
 
 impl Publisher {
+    /// This hub.
+    pub fn me(&self) -> HubId {
+        self.me
+    }
+
+    /// Roster and groups.
+    pub fn membership(&self) -> &Arc<Membership> {
+        &self.membership
+    }
+
+    /// The local log.
+    pub fn log(&self) -> &Arc<LocalLog> {
+        &self.log
+    }
+
+    /// The policy in force.
+    pub fn policy(&self) -> &Arc<PolicyService> {
+        &self.policy
+    }
+
+    /// The review queue.
+    pub fn review(&self) -> &Arc<ReviewQueue> {
+        &self.review
+    }
+
+    /// What must not be published again.
+    pub fn suppressions(&self) -> &Arc<SuppressionService> {
+        &self.suppressions
+    }
+
+    /// Content detectors that run before the policy decision.
+    pub fn detectors(&self) -> &Detectors {
+        &self.detectors
+    }
+
+    /// Values that must not be blocked.
+    pub fn benign(&self) -> &Arc<BenignValueService> {
+        &self.benign
+    }
+
+    /// `[publish] unread_text`.
+    pub fn unread_text(&self) -> Option<crate::config::UnreadTextAction> {
+        self.unread_text
+    }
+
     /// The format of a document for which this media type was stated.
     pub fn format(&self, media_type: Option<&str>) -> &(dyn Format + Send + Sync) {
         self.catalog.formats.for_document(media_type)

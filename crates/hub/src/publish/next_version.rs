@@ -20,7 +20,7 @@ use crate::review;
 /// A version that is planned, and not published.
 pub(crate) struct NextVersion {
     pub(crate) native: Vec<u8>,
-    pub(crate) order: PublishParameters,
+    pub(crate) parameters: PublishParameters,
     pub(crate) planned: PlannedPublish,
     pub(crate) change: MarkingChange,
     /// A reviewer has decided to keep the held parts of the stored version at this hub.
@@ -41,9 +41,12 @@ impl NextVersion {
         if service.catalog.is_imported(uuid)? {
             return Ok(None);
         }
+
         let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
             return Err(ServiceError::integrity("cannot read the stored document"));
         };
+
+        // Write the stored content as a document with the next version number.
         let current = record.object.version;
         let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
         let native = match cause {
@@ -52,15 +55,18 @@ impl NextVersion {
         };
         let native = native.map_err(ServiceError::integrity)?;
         drop(view);
-        let order = next_order(service, uuid, (current, version))?;
+
+        // Mark and plan it like a new document, addressed like the stored one.
+        let parameters = next_order(service, uuid, (current, version))?;
         let snapshot = service.membership.snapshot();
         let engine = service.policy.for_release(&snapshot).map_err(PublishError::from)?;
         let objects = super::related::read_among(lookup, &engine, &native)?;
-        let planned = plan_objects(service, &snapshot, &engine, &native, objects, &order)?.pop();
+        let planned = plan_objects(service, &snapshot, &engine, &native, objects, &parameters)?.pop();
         let planned = planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))?;
+
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
         let is_kept = review::is_settled(&service.review, uuid, current)?;
-        Ok(Some(Self { native, order, planned, change, is_kept, stored }))
+        Ok(Some(Self { native, parameters, planned, change, is_kept, stored }))
     }
 
     /// Whether the hub should publish this version automatically.
@@ -76,14 +82,16 @@ impl NextVersion {
             MarkingChange::Stricter => RepublishEffect::Restricted,
             MarkingChange::Mixed => RepublishEffect::Changed,
         };
+
         let mut recalled = match effect {
             RepublishEffect::Recalled => {
-                plan_as_marked(service, self.planned.parsed.clone(), &self.order.to_nobody())?.pop()
+                plan_as_marked(service, self.planned.parsed.clone(), &self.parameters.to_nobody())?.pop()
             }
             _ => None,
         };
         let planned = recalled.as_mut().unwrap_or(&mut self.planned);
-        preview(service, planned, &self.order)?;
+        preview(service, planned, &self.parameters)?;
+
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
         Ok(AffectedObject { objects, ..affected::describe(service, planned, effect)? })
     }
@@ -99,10 +107,10 @@ fn next_order(
     uuid: &ObjectUuid,
     (current, next): (ObjectVersion, ObjectVersion),
 ) -> Result<PublishParameters, ServiceError> {
-    let (_, mut order) = history::current(service, uuid)?;
+    let (_, mut parameters) = history::current(service, uuid)?;
     let before = PublishedVersion::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
-    order.amendments.insert((*uuid, next), EventAmendment { overrides, ..EventAmendment::default() });
-    Ok(order)
+    parameters.amendments.insert((*uuid, next), EventAmendment { overrides, ..EventAmendment::default() });
+    Ok(parameters)
 }

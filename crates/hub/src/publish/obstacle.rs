@@ -21,102 +21,157 @@ const HANDLING_RULES: [&str; 7] = [
     "unknown-label",
 ];
 
+const REVIEW_COMMAND: &str = "cresset review answer ID --label COLOUR --reason TEXT";
+const WHY_NOT_COMMAND: &str = "cresset policy why-not FILE HUB";
+
 /// Explains a plan that releases nothing.
-pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &PublishParameters) -> ReleaseObstacle {
+pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, parameters: &PublishParameters) -> ReleaseObstacle {
+    let stated = find_stated_tlp(planned, event);
+    let obstacle =
+        find_general_obstacle(planned).unwrap_or_else(|| explain_handling(planned, event, parameters, stated));
+    ReleaseObstacle { stated, ..obstacle }
+}
+
+fn new_obstacle(reason: &str, command: Option<&str>) -> ReleaseObstacle {
+    ReleaseObstacle { reason: reason.to_owned(), command: command.map(str::to_owned), distribution: None, stated: None }
+}
+
+/// The TLP that an event's tags state.
+fn find_stated_tlp(planned: &PlannedPublish, event: &IntakeSummary) -> Option<Tlp> {
     let marking = &planned.parsed.object.marking;
     // A TLP colour inside another tag also counts. MISP distribution 1 implies TLP:AMBER+STRICT, but is not a label.
     let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);
-    let stated = match event.label {
+    match event.label {
         StatedLabel::Unreadable => None,
         _ if is_from_tags => Some(marking.tlp),
         StatedLabel::Tag(tlp) => Some(tlp),
         StatedLabel::Absent | StatedLabel::InText(_) => None,
-    };
-    let plain =
-        |reason: String, command: Option<String>| ReleaseObstacle { reason, command, distribution: None, stated };
+    }
+}
+
+/// Finds a reason for releasing nothing that the options `--label`, `--distribution` and `--to` would not remove.
+fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
     if planned.plan.hubs.is_empty() {
-        return plain("there is no other hub".to_owned(), None);
+        return Some(new_obstacle("there is no other hub", None));
     }
+
     for warning in &planned.parsed.warnings {
-        let (reason, command) = match warning {
-            Warning::NotInspected { reason, is_accepted: false } => (
-                format!("the hub could not scan the file for labels: {reason}"),
-                "cresset publish --not-inspected FILE",
-            ),
-            Warning::UnclearSignInFile => (
-                "a column or property may restrict it".to_owned(),
-                "cresset review answer ID --label COLOUR --reason TEXT",
-            ),
-            _ => continue,
-        };
-        return plain(reason, Some(command.to_owned()));
+        match warning {
+            Warning::NotInspected { reason, is_accepted: false } => {
+                let reason = format!("the hub could not scan the file for labels: {reason}");
+                return Some(new_obstacle(&reason, Some("cresset publish --not-inspected FILE")));
+            }
+            Warning::UnclearSignInFile => {
+                return Some(new_obstacle("a column or property may restrict it", Some(REVIEW_COMMAND)));
+            }
+            _ => {}
+        }
     }
-    if let Some(words) = policy_words(planned) {
-        return plain(words, Some("cresset policy why-not FILE HUB".to_owned()));
+
+    if let Some(explanation) = policy_words(planned) {
+        return Some(new_obstacle(&explanation, Some(WHY_NOT_COMMAND)));
     }
-    if marking.held.is_some() && !open_signs(&planned.parsed).is_empty() {
-        let command = "cresset review answer ID --label COLOUR --reason TEXT".to_owned();
-        return plain("its text hints at a restriction that its label does not cover".to_owned(), Some(command));
+
+    if planned.parsed.object.marking.held.is_some() && !open_signs(&planned.parsed).is_empty() {
+        let reason = "its text hints at a restriction that its label does not cover";
+        return Some(new_obstacle(reason, Some(REVIEW_COMMAND)));
     }
-    let addressing = &order.addressing;
-    let is_addressed = !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red));
-    // MISP distribution 1 implies TLP:AMBER+STRICT, which is irrelevant if the label already requires named recipients.
-    let distribution = event.distribution.filter(|level| match level {
-        0 => true,
-        1 => !is_addressed && stated <= Some(Tlp::Green),
-        _ => false,
-    });
-    let mut reasons = Vec::new();
-    let mut options = Vec::new();
+    None
+}
+
+/// The reasons for which an event is withheld, and the command-line option that removes each.
+#[derive(Default)]
+struct Remedies {
+    reasons: Vec<String>,
+    options: Vec<String>,
+}
+
+impl Remedies {
+    fn push(&mut self, reason: &str, option: &str) {
+        self.reasons.push(reason.to_owned());
+        self.options.push(option.to_owned());
+    }
+
+    fn format_command(&self, event: &IntakeSummary) -> String {
+        let options = self.options.join(" ");
+        match event.label {
+            StatedLabel::Unreadable => format!("cresset review answer ID {options} --reason TEXT"),
+            _ => format!("cresset publish {options} FILE"),
+        }
+    }
+}
+
+/// Explains how an event's label, MISP distribution and addressing keep it from all hubs. `stated` is the TLP of its tags.
+fn explain_handling(
+    planned: &PlannedPublish,
+    event: &IntakeSummary,
+    parameters: &PublishParameters,
+    stated: Option<Tlp>,
+) -> ReleaseObstacle {
+    let marking = &planned.parsed.object.marking;
+    let is_red = stated == Some(Tlp::Red);
+    // TLP:RED goes only to named hubs, so a group does not count for it.
+    let is_addressed = !parameters.addressing.to.is_empty() || (!parameters.addressing.groups.is_empty() && !is_red);
+    let needs_label = stated.is_none() && !is_addressed;
+
+    let mut remedies = Remedies::default();
     let mut label = stated;
     match event.label {
-        StatedLabel::Unreadable => {
-            reasons.push("it has a label that cannot be read".to_owned());
-            // No colour is suggested: the label may well mean TLP:RED.
-            options.push("--label COLOUR".to_owned());
-        }
-        StatedLabel::InText(tlp) if stated.is_none() && !is_addressed => {
-            reasons.push(format!("it has no TLP tag, but its text says {tlp}"));
-            options.push(format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase()));
+        // No colour is suggested: the label may well mean TLP:RED.
+        StatedLabel::Unreadable => remedies.push("it has a label that cannot be read", "--label COLOUR"),
+        StatedLabel::InText(tlp) if needs_label => {
+            let option = format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase());
+            remedies.push(&format!("it has no TLP tag, but its text says {tlp}"), &option);
             label = Some(tlp);
         }
-        StatedLabel::Absent if stated.is_none() && !is_addressed && marking.tlp > Tlp::Green => {
-            reasons.push("it has no TLP label".to_owned());
-            options.push("--label green".to_owned());
+        StatedLabel::Absent if needs_label && marking.tlp > Tlp::Green => {
+            remedies.push("it has no TLP label", "--label green");
         }
         _ => {}
     }
-    if let Some(level) = distribution {
-        reasons.push(distribution_words(level));
-        options.push("--distribution connected".to_owned());
+
+    // MISP distribution 1 implies TLP:AMBER+STRICT, which is irrelevant if the label already requires named recipients.
+    let blocking_distribution = match event.distribution {
+        Some(0) => Some(0),
+        Some(1) if !is_addressed && stated <= Some(Tlp::Green) => Some(1),
+        _ => None,
+    };
+    if let Some(level) = blocking_distribution {
+        remedies.push(&distribution_words(level), "--distribution connected");
     } else if marking.groups.is_some() {
         let reason = "it is limited to a sharing group that has none of the recipients in it; choose another group or \
                       distribution in MISP and export it again";
-        return plain(reason.to_owned(), None);
+        return new_obstacle(reason, None);
     }
-    if let Some(label) = label.filter(|label| *label > Tlp::Green && !is_addressed) {
-        reasons.push(format!("{label} goes only to hubs that you name"));
-        options.push("--to HUB".to_owned());
+
+    if let Some(label) = label
+        && label > Tlp::Green
+        && !is_addressed
+    {
+        remedies.push(&format!("{label} goes only to hubs that you name"), "--to HUB");
     }
-    let command = match (event.label, options.join(" ")) {
-        (_, options) if options.is_empty() => {
-            return plain(container_rules(planned).join("; "), Some("cresset policy why-not FILE HUB".to_owned()));
-        }
-        (StatedLabel::Unreadable, options) => format!("cresset review answer ID {options} --reason TEXT"),
-        (_, options) => format!("cresset publish {options} FILE"),
-    };
-    let distribution = distribution.filter(|_| stated != Some(Tlp::Red));
-    ReleaseObstacle { reason: reasons.join(", and "), command: Some(command), distribution, stated }
+
+    // If no option would help, quote the rules that withheld it.
+    if remedies.options.is_empty() {
+        return new_obstacle(&container_rules(planned).join("; "), Some(WHY_NOT_COMMAND));
+    }
+
+    ReleaseObstacle {
+        reason: remedies.reasons.join(", and "),
+        command: Some(remedies.format_command(event)),
+        distribution: if is_red { None } else { blocking_distribution },
+        stated,
+    }
 }
 
 /// The text of the rules, if any, that would withhold the event from every hub regardless of its label.
 fn policy_words(planned: &PlannedPublish) -> Option<String> {
-    let mut words = BTreeSet::new();
+    let mut explanations = BTreeSet::new();
     for hub in &planned.plan.hubs {
         let rules = &hub.held.first()?.rules;
-        words.insert(rules.iter().find(|rule| !HANDLING_RULES.contains(&rule.id.as_str()))?.words.as_str());
+        explanations.insert(rules.iter().find(|rule| !HANDLING_RULES.contains(&rule.id.as_str()))?.words.as_str());
     }
-    Some(Vec::from_iter(words).join("; "))
+    Some(Vec::from_iter(explanations).join("; "))
 }
 
 fn container_rules(planned: &PlannedPublish) -> Vec<&str> {

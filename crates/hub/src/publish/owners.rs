@@ -56,6 +56,7 @@ impl Publisher {
             let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
             return Ok(is_other_format || !Owner::Organisation(claim.organisation).may_change(owner));
         }
+
         let other = self.catalog.claimant(&claim.object)?.filter(|other| other.organisation != claim.organisation);
         Ok(other.is_some() && self.is_on_hold(&claim.object)?)
     }
@@ -66,6 +67,7 @@ impl Publisher {
         if self.is_of_others(claim)? {
             return Err(ServiceError::usage("somebody else publishes this object already"));
         }
+
         let covers_all_versions = |known: Claimant| known.organisation == claim.organisation && known.version.is_none();
         if self.catalog.owner(&claim.object)?.is_none()
             && !self.catalog.claimant(&claim.object)?.is_some_and(covers_all_versions)
@@ -94,9 +96,12 @@ impl Publisher {
             let object = view.share().uuid;
             let whole = |owner| ReplacedContent { id: object.hyphenated(), object, owner, is_superseded: true };
             replaced.extend(self.catalog.owner(&object)?.map(whole));
+
             if view.share().media_type == STIX_MEDIA_TYPE {
-                let stix = to_stix(&self.catalog.formats, &view).map_err(|it| ServiceError::usage(it.to_string()))?;
-                replaced.extend(self.catalog.replaced_stix(stix.objects.iter().map(|it| it.json.as_str()), None)?);
+                let stix =
+                    to_stix(&self.catalog.formats, &view).map_err(|error| ServiceError::usage(error.to_string()))?;
+                replaced
+                    .extend(self.catalog.replaced_stix(stix.objects.iter().map(|object| object.json.as_str()), None)?);
             }
         }
         replaced.retain(|replaced| replaced.is_superseded);
@@ -110,7 +115,7 @@ impl Publisher {
         }
         let is_foreign =
             |replaced: &ReplacedContent| !Owner::Organisation(claim.organisation).may_change(replaced.owner);
-        Ok(self.replaced_by(Some(claim.media_type), document)?.into_iter().find(is_foreign).map(|it| it.id))
+        Ok(self.replaced_by(Some(claim.media_type), document)?.into_iter().find(is_foreign).map(|content| content.id))
     }
 
     fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, HoldError> {

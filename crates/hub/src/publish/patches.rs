@@ -46,18 +46,29 @@ pub(super) fn patch_for(
     if !is_allowed || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
         return None;
     }
+
     // Nobody relays a superseded base, so a hub that was away could not use the patch.
-    if planned.superseded.as_ref().is_some_and(|superseded| view.hubs.iter().any(|hub| superseded.was_given_to(hub))) {
+    if let Some(superseded) = &planned.superseded
+        && view.hubs.iter().any(|hub| superseded.was_given_to(hub))
+    {
         return None;
     }
-    let base = find_base(service, &planned.parsed.object, &view.hubs);
-    let (base, base_payload) = base
-        .inspect_err(|error| tracing::warn!(%error, "cannot read the earlier version; sending a whole view"))
-        .ok()??;
+
+    let (base, base_payload) = match find_base(service, &planned.parsed.object, &view.hubs) {
+        Ok(base) => base?,
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the earlier version; sending a whole view");
+            return None;
+        }
+    };
+
     let mut whole = Vec::with_capacity(usize::try_from(payload.payload_bytes()).ok()?);
     payload.write_to(&mut whole).ok()?;
     let patch = Patch::between(base, &base_payload, &whole)?.to_bytes();
-    (patch.len() <= PATCH_BYTES_MAX.min(whole.len() / 2)).then_some(patch)
+    if patch.len() > PATCH_BYTES_MAX.min(whole.len() / 2) {
+        return None;
+    }
+    Some(patch)
 }
 
 /// The view of the preceding version that went to exactly these hubs, with its payload.
@@ -67,15 +78,17 @@ fn find_base(
     hubs: &[HubId],
 ) -> Result<Option<(PatchBase, Vec<u8>)>, PublishError> {
     let copies = own_versions(&service.catalog, &object.uuid)?;
-    let Some((first, last)) = copies.first().zip(copies.last()) else { return Ok(None) };
-    let born = released_at(service, first)?;
-    let period = |time: UnixSeconds| time.0.saturating_sub(born.0) / CHAIN_SECONDS;
+    let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return Ok(None) };
+
+    let first_released = released_at(service, first)?;
+    let period = |time: UnixSeconds| time.0.saturating_sub(first_released.0) / CHAIN_SECONDS;
     let continues_chain = last.object.log == service.log.id
         && last.object.version < object.version
         && period(released_at(service, last)?) == period(service.log.now());
     if !continues_chain {
         return Ok(None);
     }
+
     let Some(sent) = SentView::find(service, last, |view| view.hubs.iter().eq(hubs))? else { return Ok(None) };
     let base = PatchBase { version: last.object.version, index: sent.index };
     Ok(sent.payload(service)?.map(|payload| (base, payload)))
@@ -117,6 +130,7 @@ struct SentView {
 }
 
 impl SentView {
+    /// Finds the announced view of a copy that `is_wanted` selects, with all that is needed to build it again.
     fn find(
         service: &Publisher,
         copy: &ObjectRecord,
@@ -125,16 +139,17 @@ impl SentView {
         if copy.standing != ObjectStatus::Own || copy.retain_until.is_some_and(|time| time <= service.log.now()) {
             return Ok(None);
         }
+
         let catalog = &service.catalog;
         let leaf = catalog.views_of(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
-        let Some((leaf, table)) = leaf.zip(release_table(catalog, copy)?) else { return Ok(None) };
+        let (Some(leaf), Some(table)) = (leaf, release_table(catalog, copy)?) else { return Ok(None) };
         if is_retracted(service, &leaf)? {
             return Ok(None);
         }
+
         let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
-        let Some((object, seed)) = stored_object(service, &view, &table).zip(view.seed().cloned()) else {
-            return Ok(None);
-        };
+        let Some(object) = stored_object(service, &view, &table) else { return Ok(None) };
+        let Some(seed) = view.seed().cloned() else { return Ok(None) };
         let plan = table.planned_views(&object)?.into_iter().find(|plan| leaf.hubs.iter().eq(&plan.hubs));
         Ok(plan.map(|plan| Self { copy: copy.object, index: leaf.leaf.index, object, seed, table, plan }))
     }
@@ -158,18 +173,20 @@ impl SentView {
         let snapshot = service.membership.snapshot();
         let engine = service.policy.for_release(&snapshot)?;
         let planner = Planner::new(service, &snapshot, &engine, &PublishParameters::default())?;
-        let mut order = PublishParameters::of(&self.table, None);
-        order.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
+        let mut parameters = PublishParameters::of(&self.table, None);
+        parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
+
         let mut object = self.object.clone();
         engine.label(&mut object);
-        let now = planner.plan(ParsedObject { object, warnings: Vec::new() }, &order)?.plan;
-        let Some(view) = now.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
+        let current_plan = planner.plan(ParsedObject { object, warnings: Vec::new() }, &parameters)?.plan;
+        let Some(view) = current_plan.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
+
         let is_covered = |unit: &u32| {
             let before = self.plan.obligations.get(unit);
             view.units.binary_search(unit).is_ok()
                 && view.obligations.get(unit).is_none_or(|duties| before.is_some_and(|before| duties.is_subset(before)))
         };
-        let lacks_approval = now.audit.needs_second_person() && self.table.approval.is_none();
+        let lacks_approval = current_plan.audit.needs_second_person() && self.table.approval.is_none();
         Ok(!lacks_approval && self.plan.units.iter().all(is_covered))
     }
 }

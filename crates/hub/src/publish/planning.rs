@@ -8,10 +8,7 @@ use cresset_policy::{Engine, Lane, Recipient, plan_release_in};
 use cresset_protocol::ids::{HubId, RosterDigest};
 
 use super::reading::read;
-use super::{
-    Derivation, PlannedPublish, PublishError, Publisher, ReleaseObstacle, derived, destroy_by, matchable, obstacle,
-    related,
-};
+use super::{Derivation, PlannedPublish, PublishError, Publisher, derived, destroy_by, matchable, obstacle, related};
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::parallel;
@@ -21,11 +18,11 @@ use crate::review::quality::report::QualityFindings;
 pub fn plan(
     service: &Publisher,
     native: &[u8],
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
-    plan_document(service, &snapshot, &engine, native, order)
+    plan_document(service, &snapshot, &engine, native, parameters)
 }
 
 /// Plans a document with the given policy engine. Only dry runs may pass an engine other than the active one.
@@ -34,39 +31,53 @@ pub(super) fn plan_document(
     snapshot: &MembershipSnapshot,
     engine: &Engine,
     native: &[u8],
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let objects = read(service, engine, service.format(order.media_type.as_deref()), native)?;
-    plan_objects(service, snapshot, engine, native, objects, order)
+    let objects = read(service, engine, service.format(parameters.media_type.as_deref()), native)?;
+    plan_objects(service, snapshot, engine, native, objects, parameters)
 }
 
+/// Plans the parsed objects of the document `native`, checks their quality, and explains those that go to no hub.
 pub(super) fn plan_objects(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     engine: &Engine,
     native: &[u8],
     mut objects: Vec<ParsedObject>,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let format = service.format(order.media_type.as_deref());
-    objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
-    for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, order)) {
+    let format = service.format(parameters.media_type.as_deref());
+
+    // These options become part of the markings, so they must be applied before policy decides.
+    for parsed in &mut objects {
+        destroy_by::apply(service, &mut parsed.object, parameters)?;
+    }
+    for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, parameters)) {
         matchable::mark(&mut parsed.object)?;
     }
-    let mut plans = plan_under(service, snapshot, engine, objects, order)?;
+
+    let mut plans = plan_under(service, snapshot, engine, objects, parameters)?;
+
     let schema = format.schema();
-    let guard = service.benign.guard();
+    let benign_values = service.benign.guard();
     parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
-        planned.quality = service.checks.examine(&guard, schema, &planned.parsed.object, &planned.plan);
+        planned.quality = service.checks.examine(&benign_values, schema, &planned.parsed.object, &planned.plan);
     });
+
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        let events = plans.iter_mut().zip(format.summarise(native)?);
-        for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
-            let obstacle = obstacle::of(planned, &event, order);
-            let is_matchable = matchable::is_asked(&planned.parsed.object, order);
-            // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
-            planned.obstacle =
-                Some(ReleaseObstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });
+        for (planned, event) in plans.iter_mut().zip(format.summarise(native)?) {
+            if !planned.plan.releases_nothing() {
+                continue;
+            }
+
+            let mut obstacle = obstacle::of(planned, &event, parameters);
+            let is_matchable = matchable::is_asked(&planned.parsed.object, parameters);
+            if is_matchable {
+                // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
+                obstacle.distribution = None;
+            }
+            planned.obstacle = Some(obstacle);
+
             // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
             planned.keep_at_home = is_matchable || related::applies_to(format);
         }
@@ -78,11 +89,11 @@ pub(super) fn plan_objects(
 pub fn plan_as_marked(
     service: &Publisher,
     object: ParsedObject,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
-    plan_under(service, &snapshot, &engine, vec![object], order)
+    plan_under(service, &snapshot, &engine, vec![object], parameters)
 }
 
 fn plan_under(
@@ -90,12 +101,12 @@ fn plan_under(
     snapshot: &MembershipSnapshot,
     engine: &Engine,
     objects: Vec<ParsedObject>,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let planner = Planner::new(service, snapshot, engine, order)?;
-    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan(parsed, order));
+    let planner = Planner::new(service, snapshot, engine, parameters)?;
+    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan(parsed, parameters));
     let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
-    derived::attach(service, &mut plans, order.derived_from.as_deref())?;
+    derived::attach(service, &mut plans, parameters.derived_from.as_deref())?;
     Ok(plans)
 }
 
@@ -112,33 +123,39 @@ impl<'a> Planner<'a> {
         service: &'a Publisher,
         snapshot: &MembershipSnapshot,
         engine: &'a Engine,
-        order: &PublishParameters,
+        parameters: &PublishParameters,
     ) -> Result<Self, PublishError> {
         let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
-        if order.urgent {
+        if parameters.urgent {
             service.log.urgency.note();
         }
-        let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
+        let lane = if parameters.urgent { Lane::Urgent } else { Lane::Normal };
         let origin = ReleaseOrigin { hub: service.me, country: own.country, now: service.log.now(), lane };
         let recipients = recipients(snapshot, &service.me);
         Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
     }
 
+    /// Lets policy decide which hub gets which units of an object.
     pub(super) fn plan(
         &self,
         mut parsed: ParsedObject,
-        order: &PublishParameters,
+        parameters: &PublishParameters,
     ) -> Result<PlannedPublish, PublishError> {
         let Self { service, engine, roster, recipients, origin } = self;
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
-        let plan = plan_release_in(schema, engine, &parsed.object, recipients, &order.addressing, origin)?;
-        let amended = order.amendments.get(&(plan.object, plan.version));
+        let plan = plan_release_in(schema, engine, &parsed.object, recipients, &parameters.addressing, origin)?;
+
+        // Carry over what intake changed in this object, for the response and the audit record.
+        let amended = parameters.amendments.get(&(plan.object, plan.version));
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
+
         Ok(PlannedPublish {
             roster: *roster,
             parsed,
             plan,
             overrides: amended.and_then(|amended| amended.overrides),
+
+            // Later steps fill in the rest.
             quality: QualityFindings::default(),
             seed: None,
             foreign: None,

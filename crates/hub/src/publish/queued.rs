@@ -79,14 +79,20 @@ impl Publisher {
         let snapshot = self.membership.snapshot();
         let mut waiting = BTreeMap::new();
         let mut indexes = self.outbox_indexes.lock();
-        // Until the signing gate opens, recovery may cut the log and renumber its deliveries.
+
+        // Until the signing gate opens, recovery may cut the log and renumber its deliveries, so no index is cached.
         let is_numbering_stable = self.log.writer.status().gate_open;
+
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut index = indexes.remove(&hub.id).filter(|_| is_numbering_stable).unwrap_or_default();
+            let mut index = match indexes.remove(&hub.id) {
+                Some(cached) if is_numbering_stable => cached,
+                _ => outbox::OutboxIndex::default(),
+            };
             let deliveries = index.objects(&self.log, &hub.id)?;
             if is_numbering_stable {
                 indexes.insert(hub.id, index);
             }
+
             for (object, delivery) in deliveries {
                 let reason = if !connected.contains(&hub.id) {
                     QueueReason::NotConnected
@@ -95,6 +101,7 @@ impl Publisher {
                 } else {
                     QueueReason::Sending
                 };
+
                 let (_, objects) = waiting.entry((hub.domain.clone(), reason.name())).or_insert_with(|| {
                     let country = hub.country.to_string();
                     (QueuedRecipient { country, domain: hub.domain.clone(), reason }, BTreeSet::new())

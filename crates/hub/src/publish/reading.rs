@@ -17,21 +17,27 @@ pub(super) fn read(
     format: &(dyn Format + Sync),
     native: &[u8],
 ) -> Result<Vec<ParsedObject>, PublishError> {
+    // STIX documents also inherit markings from each other.
     if related::applies_to(format) {
         return related::read(service, engine, native, &[]);
     }
+
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let marked = parallel::PUBLISH.map(RememberedAnswers::beside(&service.store, objects)?, |(mut parsed, answers)| {
+    let with_answers = RememberedAnswers::beside(&service.store, objects)?;
+    let results = parallel::PUBLISH.map(with_answers, |(mut parsed, answers)| -> Result<_, PublishError> {
         marks::apply_labels(engine, format, &answers, &mut parsed)?;
         marks::apply_detectors(service, format, &answers, &mut parsed)?;
         Ok(parsed)
     });
-    let restrict = |parsed: Result<ParsedObject, PublishError>| {
-        let mut parsed = parsed?;
+
+    // Pass each restriction on to the units that depend on the restricted one.
+    let mut marked = Vec::with_capacity(results.len());
+    for result in results {
+        let mut parsed = result?;
         format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
-        Ok(parsed)
-    };
-    marked.into_iter().map(restrict).collect()
+        marked.push(parsed);
+    }
+    Ok(marked)
 }
 
 /// Parses a single-object document and gives it the markings that it would get if published now.

@@ -20,10 +20,10 @@ pub(crate) struct RedactedView {
 }
 
 /// Whether a view has one of the values. Internal formats do not count: their pseudorandom bytes would match a short value by chance.
-pub(crate) fn has_value(formats: &Formats, view: &VerifiedView, needle: &SubjectValueMatcher) -> bool {
-    !needle.is_empty()
+pub(crate) fn has_value(formats: &Formats, view: &VerifiedView, matcher: &SubjectValueMatcher) -> bool {
+    !matcher.is_empty()
         && formats.category(&view.share().media_type) != FormatCategory::Internal
-        && view.units().iter().any(|unit| needle.is_in_unit(&unit))
+        && view.units().iter().any(|unit| matcher.is_in_unit(&unit))
 }
 
 impl RedactedView {
@@ -32,25 +32,42 @@ impl RedactedView {
         formats: &Formats,
         view: &VerifiedView,
         payload: &[u8],
-        needle: &SubjectValueMatcher,
+        matcher: &SubjectValueMatcher,
     ) -> Option<Self> {
-        if is_about(view.units(), needle) {
+        if is_about(view.units(), matcher) {
             return None;
         }
+
+        // Find the elements that go as a whole, because the fields nested in them must go too.
         let eraser =
-            ValueEraser::new(formats.schema(&view.share().media_type), view.units(), needle, ErasureMethod::Blank);
+            ValueEraser::new(formats.schema(&view.share().media_type), view.units(), matcher, ErasureMethod::Blank);
         let is_removed = |unit: &Unit| matches!(eraser.edit(unit), UnitEdit::Remove);
-        let elements = view.units().iter().filter(|unit| matches!(unit.kind, UnitKind::Attribute | UnitKind::Object));
-        let gone: BTreeSet<_> =
-            elements.filter(|unit| is_removed(unit)).filter_map(|unit| Some(unit.uuid?.0)).collect();
+        let mut removed_elements = BTreeSet::new();
+        for unit in view.units().iter() {
+            let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
+            if is_element
+                && is_removed(&unit)
+                && let Some(uuid) = unit.uuid
+            {
+                removed_elements.insert(uuid.0);
+            }
+        }
+
+        // Another hub has signed the view, so a field can be left out, but not edited.
         let keep = |unit: &Unit, field: Option<&Attribute>| match field {
             None => !is_removed(unit),
-            Some(field) => !needle.is_in_field(field) && !elements_around(field).any(|uuid| gone.contains(&uuid)),
+            Some(field) => {
+                !matcher.is_in_field(field) && !elements_around(field).any(|uuid| removed_elements.contains(&uuid))
+            }
         };
         let payload = redact_attributes(payload, view.share(), &keep).ok()?;
         let view = verify(&payload, view.share()).ok()?;
+
         let has_content = view.units().iter().any(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
-        (has_content && formats.check(&view).is_ok()).then_some(Self { payload, view })
+        if !has_content || formats.check(&view).is_err() {
+            return None;
+        }
+        Some(Self { payload, view })
     }
 
     /// The object to store in place of the received copy with this record.

@@ -45,11 +45,12 @@ pub(super) fn repeat_copy(
     Ok(true)
 }
 
-/// Returns whether the view at a leaf is in the outbox for a hub now.
-fn repeat(service: &Publisher, log: &LogId, index: LeafIndex, to: HubId) -> Result<bool, StoreError> {
+/// Puts the direct view at a leaf into the outbox for a hub, unless it is there. Returns `false` if its envelope
+/// cannot be used again.
+fn repeat(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) -> Result<bool, StoreError> {
     // Held until the delivery is queued, so that concurrent repeats queue it once.
     let mut indexes = service.outbox_indexes.lock();
-    let waiting = indexes.entry(to).or_default().objects(&service.log, &to)?;
+    let waiting = indexes.entry(recipient).or_default().objects(&service.log, &recipient)?;
     if waiting.iter().any(|(_, delivery)| delivery.index == Some(index)) {
         return Ok(true);
     }
@@ -61,14 +62,14 @@ fn repeat(service: &Publisher, log: &LogId, index: LeafIndex, to: HubId) -> Resu
     // The recipient may have destroyed an earlier key.
     let now = service.log.now();
     let snapshot = service.membership.snapshot();
-    let key_period = |time| snapshot.roster.encryption_key_at(&to, time).map(|key| key.period);
+    let key_period = |time| snapshot.roster.encryption_key_at(&recipient, time).map(|key| key.period);
     if key_period(leaf.time) != key_period(now) || !service.store.envelopes.holds_envelope(&digest)? {
         return Ok(false);
     }
 
-    let delivery = Delivery { to, index: Some(index), body: header, attempts: 0, next_try: now };
+    let delivery = Delivery { to: recipient, index: Some(index), body: header, attempts: 0, next_try: now };
     let number = service.store.queues.put_delivery(&delivery)?;
-    indexes.entry(to).or_default().note_repeated(number);
+    indexes.entry(recipient).or_default().note_repeated(number);
     service.log.outbox.notify_one();
     Ok(true)
 }

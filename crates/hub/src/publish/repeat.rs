@@ -5,6 +5,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::HubId;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
@@ -16,7 +17,8 @@ use crate::catalog::ownership::{Recipients, own_versions, recipients};
 pub(super) fn check(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let object = &planned.parsed.object;
     let Some(time) = object.marking.destroy_by else { return Ok(()) };
-    let Some(copy) = stored_versions(service, planned)?.into_iter().rfind(|it| it.object.version == object.version)
+    let Some(copy) =
+        stored_versions(service, planned)?.into_iter().rfind(|record| record.object.version == object.version)
     else {
         return Ok(());
     };
@@ -39,6 +41,8 @@ pub(super) fn remaining_holders(service: &Publisher, planned: &PlannedPublish) -
     for copy in copies.filter(|copy| copy.standing == ObjectStatus::Own) {
         let tables = match recipients(&service.catalog, copy)? {
             Recipients::Recorded(tables) => tables,
+
+            // A restore has lost which units these hubs got, so they count only if they get nothing now.
             Recipients::Unknown(known) => {
                 holders.extend(known.into_iter().filter(|hub| !units_now.contains_key(hub)));
                 continue;
@@ -47,9 +51,7 @@ pub(super) fn remaining_holders(service: &Publisher, planned: &PlannedPublish) -
 
         for table in &tables {
             for (position, recipient) in table.recipients.iter().enumerate() {
-                let classes = table.released_classes(position);
-                let given = table.units.iter().filter(|run| classes.contains(&run.class));
-                let units_before: usize = given.map(|run| run.count as usize).sum();
+                let units_before = count_released_units(table, position);
                 if units_before > units_now.get(&recipient.hub).copied().unwrap_or(0) {
                     holders.insert(recipient.hub);
                 }
@@ -57,6 +59,12 @@ pub(super) fn remaining_holders(service: &Publisher, planned: &PlannedPublish) -
         }
     }
     Ok(holders)
+}
+
+/// How many units a release gave to the recipient at this position.
+fn count_released_units(table: &ReleaseAudit, position: usize) -> usize {
+    let classes = table.released_classes(position);
+    table.units.iter().filter(|run| classes.contains(&run.class)).map(|run| run.count as usize).sum()
 }
 
 /// The local copies of the object, oldest first. Empty for imports and history, which have no publish options.

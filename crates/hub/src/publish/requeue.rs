@@ -22,19 +22,23 @@ pub(crate) fn hold(
     document: Vec<u8>,
 ) -> Result<(), ServiceError> {
     let tables = || plan.objects.iter().map(|object| &object.table);
-    let order = tables().next().map(|table| PublishParameters::of(table, None)).unwrap_or_default();
+    let parameters = tables().next().map(|table| PublishParameters::of(table, None)).unwrap_or_default();
     let media_type = plan.media_type.clone();
     let destroy_by = tables().filter_map(destroy_by_of).min();
+
     let format = service.format(media_type.as_deref());
     let options = IntakeOptions::of_plan(plan);
     let (native, amendments) = intake::take_in(service, format, document, options, held.publisher)?;
+
     let derived_from = DerivationInputs::of_plan(plan).map(Box::new);
     let matchable = options.matchable;
-    let order = PublishParameters { media_type, destroy_by, derived_from, matchable, amendments, ..order };
-    let terms = PublishMode::Order(order);
+    let parameters = PublishParameters { media_type, destroy_by, derived_from, matchable, amendments, ..parameters };
+    let mode = PublishMode::Order(parameters);
+
+    // Keep the due time, but wait at least a second: zero would release the document at once.
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request =
-        ReleaseRequest { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
+        ReleaseRequest { native: native.into(), terms: mode, publisher: held.publisher, hold_s, keep_at_home: false };
     dispatch::release(service, &request).map(drop)
 }
 
@@ -53,13 +57,16 @@ pub(crate) fn review_case(
         matchable: case.order.matchable,
         destroy_by: None,
     };
+
     let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
-    let order = PublishParameters { amendments, ..case.order.clone() };
-    let plans = plan(service, &native, &order)?;
+    let parameters = PublishParameters { amendments, ..case.order.clone() };
+    let plans = plan(service, &native, &parameters)?;
+
     // Distribution questions are raised only for files from an operator; the user id is irrelevant.
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
+
     // Remove the old case after all checks, but before the new one is opened, which would otherwise count as a duplicate.
     service.store.queues.remove(Queue::Review, &[number])?;
-    let settled = returning::open_review_cases(service, &native, &plans, &order, operator)?;
-    Ok(settled.clear(&service.review, &BTreeSet::new())?)
+    let resolved_cases = returning::open_review_cases(service, &native, &plans, &parameters, operator)?;
+    Ok(resolved_cases.clear(&service.review, &BTreeSet::new())?)
 }

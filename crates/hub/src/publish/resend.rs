@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::ParsedObject;
-use cresset_policy::{Addressing, Overrides};
+use cresset_policy::{Addressing, Overrides, ReleaseAudit};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, ObjectUuid};
 use cresset_provenance::StoreError;
@@ -78,6 +78,7 @@ fn release(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), Pu
     refused(execute(service, plans, &PublishParameters::default())).map(drop)
 }
 
+/// Plans the newest version of an object again, for the hubs that missed it because they were blocked or suspended.
 /// `None` if no reachable hub is owed the version, or if releasing it needs a person.
 fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<PlannedPublish>, PublishError> {
     let Some(behind) = HubsBehind::find(service, uuid)? else { return Ok(None) };
@@ -100,35 +101,48 @@ fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Planned
     // If the default label of its source has changed, the object no longer matches its root, and is refused.
     engine.label(&mut object);
 
-    let record = service.store.logs.audit_part(&copy.log, copy.index)?;
-    let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
-    let mut order = PublishParameters { urgent: false, ..PublishParameters::of(table, overrides) };
-    for other in &behind.tables {
-        order.addressing.to.extend(&other.named);
-        order.addressing.groups.extend(&other.situation.addressed_groups);
-        order.addressing.only &= other.situation.only;
-    }
-    order.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
+    let mut parameters = merge_release_parameters(service, &behind, table)?;
+    parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
 
     let parsed = ParsedObject { object, warnings: Vec::new() };
-    let Some(mut planned) = plan_as_marked(service, parsed, &order)?.pop() else { return Ok(None) };
+    let Some(mut planned) = plan_as_marked(service, parsed, &parameters)?.pop() else { return Ok(None) };
     if !behind.may_resend(&engine, &planned.plan.audit) {
         // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
         let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
         let to = hubs.filter(|hub| !behind.meant_for(&engine, hub).is_empty()).collect();
-        order.addressing = Addressing { to, only: true, ..Addressing::default() };
+        parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
 
-        let Some(narrower) = plan_as_marked(service, planned.parsed, &order)?.pop() else { return Ok(None) };
+        let Some(narrower) = plan_as_marked(service, planned.parsed, &parameters)?.pop() else { return Ok(None) };
         planned = narrower;
     }
     planned.seed = view.seed().cloned();
 
+    // Nobody watches this release, so it must give no hub more than was meant for it.
     let audit = &planned.plan.audit;
     let is_useful = planned.plan.views.iter().flat_map(|view| &view.hubs).any(|hub| left_out.contains(hub));
     if !behind.may_resend(&engine, audit) || !is_useful || audit.needs_second_person() {
         return Ok(None);
     }
     Ok(Some(planned))
+}
+
+/// The parameters of the release `table`, addressed to everyone that any release of the version was addressed to.
+fn merge_release_parameters(
+    service: &Publisher,
+    behind: &HubsBehind,
+    table: &ReleaseAudit,
+) -> Result<PublishParameters, StoreError> {
+    let copy = behind.newest.object;
+    let record = service.store.logs.audit_part(&copy.log, copy.index)?;
+    let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
+
+    let mut parameters = PublishParameters { urgent: false, ..PublishParameters::of(table, overrides) };
+    for other in &behind.tables {
+        parameters.addressing.to.extend(&other.named);
+        parameters.addressing.groups.extend(&other.situation.addressed_groups);
+        parameters.addressing.only &= other.situation.only;
+    }
+    Ok(parameters)
 }
 
 /// Tells the reachable hubs that are still behind that their version is superseded.
@@ -146,6 +160,7 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
     }
     let refused = refused(execute_notices(service, notices))?;
 
+    // Hubs that got no notice learn it from this hub's log instead.
     let snapshot = service.membership.snapshot();
     for (uuid, mut holders) in holders {
         holders.hubs.retain(|hub| snapshot.may_receive(hub));
@@ -156,6 +171,8 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
     Ok(())
 }
 
+/// Plans a "superseded" notice for each group of hubs that still serves an earlier version, or records that it gets
+/// none.
 fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
     let newest = behind.newest.object;
     let format = service.format(Some(&behind.newest.format));
@@ -173,6 +190,7 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
             plan.leave_untold(holders);
             continue;
         }
+
         if let Err(error) =
             plan.notify(service, format, (newest.uuid, newest.version), holders, &PublishParameters::default())
         {

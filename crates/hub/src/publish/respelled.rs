@@ -21,11 +21,13 @@ pub(super) fn adopt_stored_digest(service: &Publisher, object: &mut CtiObject) -
         return Ok(false);
     };
     let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };
+
     let is_same_when_normalised = || {
         let format = service.catalog.formats.get(&object.media_type).ok()?;
         let document = intake::normalise(service, format, format.rebuild(&view).ok()?).ok()?;
         Some(are_equal(&read_one(service, format, &document).ok()?.units, &object.units))
     };
+
     let is_same = are_equal(view.units(), &object.units)
         || (view.units().len() <= REBUILT_UNITS_MAX && is_same_when_normalised() == Some(true));
     if is_same {

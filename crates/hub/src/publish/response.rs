@@ -161,6 +161,7 @@ impl AffectedObject {
             RepublishEffect::Recalled => "is withdrawn from all hubs, because its next version cannot be released now",
             RepublishEffect::Replaced => "is replaced by this version",
         };
+
         let mut clauses = vec![format!("Stored object {} {effect}", self.uuid)];
         if !self.withdrawn_from.is_empty() {
             let when = if self.needs_confirmation { " once that is confirmed" } else { "" };

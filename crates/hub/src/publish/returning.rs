@@ -23,6 +23,8 @@ pub(super) fn screen(service: &Publisher, plans: &mut [PlannedPublish], user: Op
 /// Says whether the content of a withdrawn version may be published again.
 pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>;
 
+/// Records in each plan whether its object has erased or withdrawn content. An imported object may repeat the
+/// withdrawn versions that `is_exempt` accepts.
 pub(super) fn screen_except(
     service: &Publisher,
     plans: &mut [PlannedPublish],
@@ -30,24 +32,27 @@ pub(super) fn screen_except(
     is_exempt: SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
     let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
+
     for planned in plans {
         let object = &planned.parsed.object;
         // Megabytes of pseudorandom bytes would have a short erased value by chance.
         if service.catalog.formats.category(&object.media_type) == FormatCategory::Internal {
             continue;
         }
+
+        // These two questions read the store, so the screening asks them only when it needs to.
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
         let has_stated_version =
             || Ok(has_versions && !numbering::is_numbered_here(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
-        let may_return = |uuid: &ObjectUuid, version: ObjectVersion| match is_imported {
-            true => Ok(is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?),
-            false => Ok(false),
+        let may_return = |uuid: &ObjectUuid, version: ObjectVersion| {
+            Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?))
         };
+
         let by_operator = user.is_some();
-        let arrival =
+        let context =
             ScreeningContext { by_operator, has_stated_version: &has_stated_version, may_return: &may_return };
-        planned.suppressed = screening.check(object, arrival)?;
+        planned.suppressed = screening.check(object, context)?;
     }
     Ok(())
 }
@@ -84,12 +89,13 @@ pub(super) fn check(planned: &PlannedPublish) -> Result<(), PublishError> {
 
 /// The served version of a local object, if `later` states a stricter TLP for any of its elements.
 fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
-    let served = service.catalog.current(&later.uuid)?.live();
-    let Some(served) = served.filter(|record| record.origin == service.me && record.object.version < later.version)
-    else {
+    let Some(served) = service.catalog.current(&later.uuid)?.live() else { return Ok(None) };
+    if served.origin != service.me || served.object.version >= later.version {
         return Ok(None);
-    };
+    }
     let Some(view) = service.catalog.open_if_readable(&served.object)? else { return Ok(None) };
+
+    // The strictest TLP of each served element, by UUID and type.
     let mut labels = HashMap::<(ObjectUuid, String), _>::new();
     for unit in view.units().iter() {
         if let Some(uuid) = unit.uuid {
@@ -97,14 +103,19 @@ fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, 
             *strictest = unit.marking.tlp.max(*strictest);
         }
     }
+
     let erased = service.suppressions.values();
-    let is_stricter = later.units.iter().any(|unit| {
-        let before = unit.uuid.and_then(|uuid| labels.get(&(uuid, unit.type_name.clone())));
+    for unit in later.units.iter() {
+        let Some(uuid) = unit.uuid else { continue };
+        let Some(served_tlp) = labels.get(&(uuid, unit.type_name.clone())) else { continue };
         let is_stated = !unit.marking.tlp_is_default && unit.marking.held.is_none();
+
         // Ignore units with an erased value: it may be the only reason for the restriction, and the served version lacks it.
-        is_stated && before.is_some_and(|before| *before < unit.marking.tlp) && !erased.is_in_unit(&unit)
-    });
-    Ok(is_stricter.then_some(served.object.version.0))
+        if is_stated && *served_tlp < unit.marking.tlp && !erased.is_in_unit(&unit) {
+            return Ok(Some(served.object.version.0));
+        }
+    }
+    Ok(None)
 }
 
 /// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.
@@ -112,7 +123,7 @@ pub(super) fn open_review_cases(
     service: &Publisher,
     native: &[u8],
     plans: &[PlannedPublish],
-    order: &PublishParameters,
+    parameters: &PublishParameters,
     user: Option<u32>,
 ) -> Result<review::ResolvedCases, PublishError> {
     // The queue must not keep what was erased or withdrawn.
@@ -123,5 +134,5 @@ pub(super) fn open_review_cases(
         overrides: planned.overrides,
         distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
     });
-    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), order, user)?)
+    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), parameters, user)?)
 }

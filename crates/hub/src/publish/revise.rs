@@ -31,7 +31,7 @@ use crate::order::PublishParameters;
 
 pub(crate) struct RevisedDocument {
     pub(crate) document: Vec<u8>,
-    order: PublishParameters,
+    parameters: PublishParameters,
 }
 
 #[derive(Default)]
@@ -62,54 +62,66 @@ pub(crate) fn prepare(
     uuid: &ObjectUuid,
     edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
 ) -> Result<RevisedDocument, ServiceError> {
-    let (mut object, order) = current(service, uuid)?;
+    let (mut object, parameters) = current(service, uuid)?;
     let format = service.format(Some(&object.media_type));
     let version = object.version;
+
     let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
     let next = VersionAdvance { now: service.log.now(), is_numbered_here };
     let edited = apply(format.schema(), &mut object, edit, Some(next))?;
+
     // The rebuilt document takes its version from the object, so advance that first.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
     let (document, floors) = rebuild(format, object, &edited)?;
+
     // Try STIX without inherited markings first. If that fails (say, their report was removed), keep them explicit.
-    let inheriting = related::without_inherited(service, uuid, &document)?;
-    let revised =
-        inheriting.and_then(|document| checked(service, (uuid, version), document, order.clone(), &floors).ok());
-    revised.map_or_else(|| checked(service, (uuid, version), document, order, &floors), Ok)
+    if let Some(inheriting) = related::without_inherited(service, uuid, &document)?
+        && let Ok(revised) = checked(service, uuid, version, inheriting, parameters.clone(), &floors)
+    {
+        return Ok(revised);
+    }
+    checked(service, uuid, version, document, parameters, &floors)
 }
 
-/// Runs the revised document through intake, and checks its plan.
+/// Runs the revision of an object's `version` through intake, and plans it. Fails if it is not newer, is marked
+/// more weakly than `floors`, or needs a second person.
 fn checked(
     service: &Publisher,
-    (uuid, version): (&ObjectUuid, ObjectVersion),
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
     document: Vec<u8>,
-    order: PublishParameters,
+    parameters: PublishParameters,
     floors: &MinimumMarkings,
 ) -> Result<RevisedDocument, ServiceError> {
-    let format = service.format(order.media_type.as_deref());
+    let format = service.format(parameters.media_type.as_deref());
+
     // Not every format keeps the operator's label in its units.
     let overrides = own_overrides(service, uuid)?;
-    let options = IntakeOptions { label: overrides.label, matchable: order.matchable, ..IntakeOptions::default() };
+    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
     let (document, mut amendments) = intake::take_in(service, format, document, options, overrides.user)?;
-    amendments.values_mut().for_each(|amended| amended.warning = None);
-    let mut order = PublishParameters { amendments, ..order };
-    for planned in super::plan(service, &document, &order)? {
+    for amendment in amendments.values_mut() {
+        amendment.warning = None;
+    }
+
+    let mut parameters = PublishParameters { amendments, ..parameters };
+    for planned in super::plan(service, &document, &parameters)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
             return Err(ServiceError::usage("this hub cannot number a new version of this format"));
         }
         floors.check(next)?;
         super::check_second_person(service, &planned)?;
+
         if next.uuid != *uuid
             && let Some(sources) = lineage::sources(&service.store, uuid, version)?
         {
             // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
             let inputs =
                 sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
-            order.derived_from = Some(Box::new(inputs.collect::<DerivationInputs>()));
+            parameters.derived_from = Some(Box::new(inputs.collect::<DerivationInputs>()));
         }
     }
-    Ok(RevisedDocument { document, order })
+    Ok(RevisedDocument { document, parameters })
 }
 
 /// [`prepare`] for an object that is not published yet: its document, in the same version.
@@ -125,6 +137,8 @@ pub(crate) fn draft(
     Ok(document)
 }
 
+/// Writes an edited object as a document, without its removed parts. Also returns the markings that its units must
+/// keep.
 fn rebuild(
     format: &dyn Format,
     object: CtiObject,
@@ -133,12 +147,13 @@ fn rebuild(
     let mut floors = MinimumMarkings { hasher: RandomState::new(), markings: HashMap::new() };
     for (number, unit) in object.units.iter().enumerate() {
         // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
-        if edited.has_lost_tag || !edited.changed.contains(&number) {
-            let field = format.schema().value(&unit).or(unit.attributes.first());
-            let key = field.map(|field| floors.key(&unit, field));
-            floors.markings.extend(key.map(|key| (key, unit.marking.clone())));
+        let keeps_marking = edited.has_lost_tag || !edited.changed.contains(&number);
+        if keeps_marking && let Some(field) = format.schema().value(&unit).or(unit.attributes.first()) {
+            floors.markings.insert(floors.key(&unit, field), unit.marking.clone());
         }
     }
+
+    // Formats rebuild documents from views. This one is never sent, so any seed will do.
     let seed = AttributeSeed::new(random_bytes().map_err(PublishError::from)?);
     let view = VerifiedView::of_own(object, Suite::Hybrid2026, seed).map_err(PublishError::from)?;
     let view = view.only(|number, _, field| {
@@ -159,20 +174,23 @@ impl MinimumMarkings {
             let mut before = unit.attributes.iter().filter_map(|field| self.markings.get(&self.key(unit, field)));
             before.any(|before| !unit.marking.at_least_as_strict_as(before))
         };
-        match next.units.iter().any(|unit| is_weaker(&unit)) {
-            true => Err(ServiceError::usage("the edit would release other parts more widely than before")),
-            false => Ok(()),
+        if next.units.iter().any(|unit| is_weaker(&unit)) {
+            return Err(ServiceError::usage("the edit would release other parts more widely than before"));
         }
+        Ok(())
     }
 }
 
 impl RevisedDocument {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
-        let request = ReleaseRequest::revision(self.document.into(), self.order, user);
+        let request = ReleaseRequest::revision(self.document.into(), self.parameters, user);
         let published = dispatch::release(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
-        published.refused.take().map_or(Ok(published), |reason| Err(ServiceError::usage(reason)))
+        match published.refused.take() {
+            Some(reason) => Err(ServiceError::usage(reason)),
+            None => Ok(published),
+        }
     }
 }
 
@@ -192,18 +210,21 @@ fn apply(
     let mut edited = AppliedEdits::default();
     let mut number = 0;
     let version = object.version;
-    let mut is_dated = false;
-    let mut is_empty = false;
+    let mut has_advanced_time = false;
+    let mut is_container_removed = false;
+
     object.units.change(|unit| {
-        let edit = edit(schema, unit);
-        match &edit {
+        let unit_edit = edit(schema, unit);
+        match &unit_edit {
             UnitEdit::Keep => {}
             UnitEdit::Remove => {
                 edited.removed.insert(number);
                 let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
-                edited.elements.extend(unit.uuid.filter(|_| is_element).map(|uuid| uuid.0));
+                if is_element && let Some(uuid) = unit.uuid {
+                    edited.elements.insert(uuid.0);
+                }
                 edited.has_lost_tag |= unit.kind == UnitKind::Tag;
-                is_empty |= unit.kind == UnitKind::Container;
+                is_container_removed |= unit.kind == UnitKind::Container;
             }
             UnitEdit::Replace(fields) => {
                 edited.changed.insert(number);
@@ -211,29 +232,28 @@ fn apply(
                 unit.attributes.clone_from(fields);
             }
         }
-        // If the top-level unit has no modification time, advance that of the first unit which has one.
-        let may_carry = !is_dated && (unit.kind == UnitKind::Container || next.is_some_and(|it| !it.is_numbered_here));
-        if matches!(edit, UnitEdit::Replace(_)) || (may_carry && matches!(edit, UnitEdit::Keep)) {
-            is_dated |= next.is_some_and(|next| advance_times(schema, unit, version, next.now));
+
+        if let Some(next) = next {
+            let must_advance = match unit_edit {
+                UnitEdit::Replace(_) => true,
+                // If the top-level unit has no modification time, advance that of the first unit which has one.
+                UnitEdit::Keep => !has_advanced_time && (unit.kind == UnitKind::Container || !next.is_numbered_here),
+                UnitEdit::Remove => false,
+            };
+            if must_advance {
+                has_advanced_time |= advance_times(schema, unit, version, next.now);
+            }
         }
         number += 1;
     });
-    if is_empty { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
+
+    if is_container_removed { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
 }
 
 /// Moves the modification times of a unit past the version; returns whether it has any.
 fn advance_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, now: UnixSeconds) -> bool {
-    let later = |field: &Attribute| {
-        let time = text(field).filter(|_| schema.roles(unit, field).has(FieldRoles::MODIFIED))?;
-        // The smallest step, so that the next change at the source is still newer.
-        if let Ok(seconds) = time.parse::<u64>() {
-            let later = seconds.max(version.0).saturating_add(VERSION_STEP);
-            return Some(if field.value.starts_with('"') { format!("\"{later}\"") } else { later.to_string() });
-        }
-        let seconds = u64::try_from(time.parse::<Timestamp>().ok()?.as_second()).ok()? + VERSION_STEP;
-        Some(format!("\"{:.3}\"", Timestamp::from_second(seconds.max(now.0).try_into().ok()?).ok()?))
-    };
-    let times: Vec<_> = unit.attributes.iter().map(later).collect();
+    let times: Vec<_> =
+        unit.attributes.iter().map(|field| next_modification_time(schema, unit, field, version, now)).collect();
     let has_any = times.iter().any(Option::is_some);
     for (field, time) in unit.attributes.iter_mut().zip(times) {
         if let Some(time) = time {
@@ -241,4 +261,28 @@ fn advance_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, n
         }
     }
     has_any
+}
+
+/// The next value of a modification time as JSON, in the notation that the field has. `None` for any other field.
+fn next_modification_time(
+    schema: &dyn Schema,
+    unit: &Unit,
+    field: &Attribute,
+    version: ObjectVersion,
+    now: UnixSeconds,
+) -> Option<String> {
+    let time = text(field)?;
+    if !schema.roles(unit, field).has(FieldRoles::MODIFIED) {
+        return None;
+    }
+
+    // The smallest step, so that the next change at the source is still newer.
+    if let Ok(seconds) = time.parse::<u64>() {
+        let later = seconds.max(version.0).saturating_add(VERSION_STEP);
+        return Some(if field.value.starts_with('"') { format!("\"{later}\"") } else { later.to_string() });
+    }
+
+    let seconds = u64::try_from(time.parse::<Timestamp>().ok()?.as_second()).ok()? + VERSION_STEP;
+    let later = Timestamp::from_second(seconds.max(now.0).try_into().ok()?).ok()?;
+    Some(format!("\"{later:.3}\""))
 }

@@ -36,7 +36,9 @@ impl StillHeld {
     }
 
     fn search(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<(), HoldError> {
-        let tables = BTreeMap::from_iter(plans.iter().map(|it| ((it.plan.object, it.plan.version), &it.plan.audit)));
+        let tables = BTreeMap::from_iter(
+            plans.iter().map(|planned| ((planned.plan.object, planned.plan.version), &planned.plan.audit)),
+        );
 
         for (number, held) in hold::list(service)? {
             if held.refused.is_some() || !held.objects.iter().any(|object| tables.contains_key(object)) {

@@ -45,26 +45,29 @@ pub(super) struct SupersessionNotice {
 pub(crate) fn preview(
     service: &Publisher,
     planned: &mut PlannedPublish,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let succession = match examine(service, planned, order) {
-        Ok(succession) => succession,
+    let supersession = match examine(service, planned, parameters) {
+        Ok(supersession) => supersession,
         Err(error) if error.is_passing() => return Err(error),
         // Permanent errors are reported when the plan is executed.
         Err(_) => SupersessionPlan::default(),
     };
-    planned.is_kept_here = planned.plan.releases_nothing() && succession.has_effect();
-    planned.has_unknown_holders = succession.has_unknown_holders;
-    planned.earlier = succession.holders;
+    planned.is_kept_here = planned.plan.releases_nothing() && supersession.has_effect();
+    planned.has_unknown_holders = supersession.has_unknown_holders;
+    planned.earlier = supersession.holders;
     planned.remaining_holders = repeat::remaining_holders(service, planned)?;
     Ok(())
 }
 
+/// Decides what a plan does to earlier versions: whether this hub must store it although it goes to nobody, and
+/// which hubs need a "superseded" notice. Fails if it would change the marking of a stored version.
 pub(super) fn examine(
     service: &Publisher,
     planned: &PlannedPublish,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<SupersessionPlan, PublishError> {
+    // A release of history only repeats a version for new members.
     if planned.history.is_some() {
         return Ok(SupersessionPlan::default());
     }
@@ -73,41 +76,74 @@ pub(super) fn examine(
         let keep = planned.plan.releases_nothing() && !foreign.is_stored;
         return Ok(SupersessionPlan { keep, ..SupersessionPlan::default() });
     }
+
     let uuid = planned.plan.object;
     let version = planned.plan.version;
     let records = own_versions(&service.catalog, &uuid)?;
     let newest = records.last().map(|record| record.object.version);
     let is_stored = newest == Some(version);
     let is_later = newest.is_some_and(|newest| newest < version);
+
+    // A later version is stored even without recipients, so that this hub stops serving the earlier one.
     let needs_copy = match records.last() {
         Some(copy) if is_stored => copy.is_content_lost(),
         _ => is_later || planned.keep_at_home,
     };
-    let mut succession = SupersessionPlan {
+    let mut supersession = SupersessionPlan {
         keep: planned.plan.releases_nothing() && needs_copy,
         has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
         ..SupersessionPlan::default()
     };
-    if !is_stored && !is_later {
-        return Ok(succession);
-    }
-    let (recipients, others): (Vec<_>, Vec<_>) = planned.plan.hubs.iter().partition(|hub| hub.view.is_some());
-    let mut wanted: BTreeSet<HubId> = others.iter().map(|hub| hub.hub).collect();
-    let recipients: BTreeSet<HubId> = recipients.iter().map(|hub| hub.hub).collect();
+
     if is_stored {
         refuse_stricter_label(service, planned, &records)?;
         // Otherwise the publish would succeed as a repeat, without making the object matchable.
-        if order.matchable && !records.last().is_some_and(|record| has_purpose(record, MATCHABLE_PURPOSE)) {
+        if parameters.matchable && !records.last().is_some_and(|record| has_purpose(record, MATCHABLE_PURPOSE)) {
             return Err(PublishError::OtherContent { uuid: uuid.hyphenated(), version });
         }
-        wanted.extend(&recipients);
     }
-    for mut holders in newest_held(service, &records, wanted)? {
+
+    if is_stored || is_later {
+        add_notices(service, planned, &records, parameters, &mut supersession)?;
+    }
+    Ok(supersession)
+}
+
+/// Adds a "superseded" notice for each group of hubs that serves an earlier version, and gets nothing of the planned one.
+///
+/// `records` are the object's local copies, oldest first.
+fn add_notices(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    records: &[ObjectRecord],
+    parameters: &PublishParameters,
+    supersession: &mut SupersessionPlan,
+) -> Result<(), PublishError> {
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
+
+    let mut recipients = BTreeSet::new();
+    let mut candidates = BTreeSet::new();
+    for hub in &planned.plan.hubs {
+        if hub.view.is_some() {
+            recipients.insert(hub.hub);
+        } else {
+            candidates.insert(hub.hub);
+        }
+    }
+
+    // If this version was published before, its new recipients may have got a notice then.
+    if records.last().is_some_and(|record| record.object.version == version) {
+        candidates.extend(&recipients);
+    }
+
+    for mut holders in newest_held(service, records, candidates)? {
         let held = holders.version;
         if held == version || !holders.is_served {
             continue;
         }
 
+        // A hub that got a notice under this version number cannot get content under it too.
         let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(&recipients);
         if has_taken_version && was_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
             return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
@@ -116,10 +152,10 @@ pub(super) fn examine(
         holders.hubs.retain(|hub| !recipients.contains(hub));
         if !holders.hubs.is_empty() {
             let format = service.format(Some(&planned.parsed.object.media_type));
-            succession.notify(service, format, (uuid, version), &holders, order)?;
+            supersession.notify(service, format, (uuid, version), &holders, parameters)?;
         }
     }
-    Ok(succession)
+    Ok(())
 }
 
 /// Numbers a notice just below the new version if there is room, so that its recipients can still receive that version later.
@@ -141,10 +177,11 @@ impl SupersessionPlan {
         format: &dyn Format,
         (uuid, later): (ObjectUuid, ObjectVersion),
         holders: &VersionHolders,
-        order: &PublishParameters,
+        parameters: &PublishParameters,
     ) -> Result<(), PublishError> {
         let VersionHolders { version: held, class, hubs, .. } = holders;
-        let planned = plan_notice(service, format, (uuid, notice_version(*held, later)), class, hubs, order.urgent)?;
+        let planned =
+            plan_notice(service, format, (uuid, notice_version(*held, later)), class, hubs, parameters.urgent)?;
         self.add(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
     }
 
@@ -159,6 +196,7 @@ impl SupersessionPlan {
         });
     }
 
+    /// Records which of `hubs` a notice reaches, and queues it unless it was sent before or may not be sent.
     fn add(
         &mut self,
         service: &Publisher,
@@ -171,14 +209,20 @@ impl SupersessionPlan {
         for view in &plan.views {
             is_sent &= was_sent(service, &plan.object, notice.held, &view.hubs)?;
         }
+
         // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
-        let may_go = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
-        let is_reached = |hub: &HubId| (is_sent || may_go) && plan.views.iter().any(|view| view.hubs.contains(hub));
+        let may_send = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
+        let is_reached = |hub: &HubId| (is_sent || may_send) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
-        for (hubs, notified) in [(reached, true), (missed, false)].into_iter().filter(|(hubs, _)| !hubs.is_empty()) {
-            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs, notified });
+
+        if !reached.is_empty() {
+            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs: reached, notified: true });
         }
-        if may_go && !is_sent && !plan.views.is_empty() {
+        if !missed.is_empty() {
+            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs: missed, notified: false });
+        }
+
+        if may_send && !is_sent && !plan.views.is_empty() {
             self.notices.push(notice);
         }
         Ok(())
@@ -193,14 +237,16 @@ fn refuse_stricter_label(
 ) -> Result<(), PublishError> {
     let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
     let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
+
     let table = release_table(&service.catalog, record)?;
     let stored = table.and_then(|table| Some(table.classes.get(table.container_class()? as usize)?.tlp));
-    match stored.is_some_and(|stored| stored < stated) {
-        true => {
-            Err(PublishError::OtherContent { uuid: record.object.uuid.hyphenated(), version: record.object.version })
-        }
-        false => Ok(()),
+    if stored.is_some_and(|stored| stored < stated) {
+        return Err(PublishError::OtherContent {
+            uuid: record.object.uuid.hyphenated(),
+            version: record.object.version,
+        });
     }
+    Ok(())
 }
 
 fn plan_notice(
@@ -213,11 +259,13 @@ fn plan_notice(
 ) -> Result<PlannedPublish, PublishError> {
     let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
     let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
+
     // A notice has no secret content. A fixed seed gives a repeated notice the same root, so recipients see no conflict.
     let seed = AttributeSeed::new(object.native_digest);
+
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
-    let order = PublishParameters { addressing, urgent, ..PublishParameters::default() };
-    let planned = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &order)?.pop();
+    let parameters = PublishParameters { addressing, urgent, ..PublishParameters::default() };
+    let planned = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?.pop();
     Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
 }
 

@@ -72,7 +72,8 @@ pub(crate) fn served_closure(
                 continue;
             }
 
-            if (uuid != *input || is_affected(&dependent)?) && found.insert(object.uuid) {
+            let is_indirect = uuid != *input;
+            if (is_indirect || is_affected(&dependent)?) && found.insert(object.uuid) {
                 inputs.push(object.uuid);
             }
         }
@@ -83,12 +84,16 @@ pub(crate) fn served_closure(
 /// The stored versions that are derived from any version of an object, later ones first.
 pub(crate) fn of_input(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
     let mut dependents = Vec::new();
+
+    // Those whose publisher at this hub named the input.
     for declared in lineage::dependents(&service.store, input)? {
         let versions = own_versions(&service.catalog, &declared.uuid)?;
-        let record = versions.into_iter().find(|record| record.object.version == declared.version);
-        dependents.extend(record.map(|record| Dependent { record, source: declared.source, is_declared: true }));
+        if let Some(record) = versions.into_iter().find(|record| record.object.version == declared.version) {
+            dependents.push(Dependent { record, source: declared.source, is_declared: true });
+        }
     }
 
+    // Those whose input was discovered when they were stored.
     for (_, bytes) in service.store.cursors.cursors_from(&format!("{DISCOVERED}{input}/"), "", usize::MAX)? {
         let row: DiscoveredDependent =
             minicbor::decode(&bytes).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
@@ -117,29 +122,46 @@ pub(crate) fn discover(
     let mut sources = Vec::from_iter(named);
     let mut inputs = BTreeSet::from_iter(sources.iter().map(|source| source.uuid));
 
+    // An annotation also depends on the object that it comments on, even if it names no version of that.
     let mut assumed = None;
     if is_annotation(&object.uuid)
         && let Some(subject) = service.catalog.open_if_readable(&object)?.as_ref().and_then(subject_of)
         && inputs.insert(subject)
     {
-        // A note can overtake the version that it names, and must then not be tied to the one before.
-        let is_named = |read: &ObjectRecord| parents.iter().any(|it| it.origin == read.origin && it.source.is_none());
-        let versions = service.catalog.versions(&subject)?;
-        let read = versions.iter().rfind(|version| version.stored <= record.stored);
-        assumed =
-            read.filter(|read| read.standing != ObjectStatus::Withdrawn && !is_named(read)).map(LineageSource::of);
+        assumed = assume_annotated_version(service, record, &subject, parents)?;
         sources.extend(assumed);
     }
 
+    // One row for each input, so that a withdrawal of the input finds this version.
     if !inputs.is_empty() {
         let value = codec::encode(&DiscoveredDependent { object, assumed });
-        let row = |input| (format!("{DISCOVERED}{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()));
-        service.store.cursors.change_cursors(Vec::from_iter(inputs.into_iter().map(row)))?;
+        let to_row =
+            |input| (format!("{DISCOVERED}{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()));
+        service.store.cursors.change_cursors(Vec::from_iter(inputs.into_iter().map(to_row)))?;
     }
     Ok(sources)
 }
 
-/// The parents in the share of a stored version.
+/// The version of `subject` that was served when an annotation was stored.
+fn assume_annotated_version(
+    service: &Publisher,
+    annotation: &ObjectRecord,
+    subject: &ObjectUuid,
+    parents: &[Parent],
+) -> Result<Option<LineageSource>, StoreError> {
+    let versions = service.catalog.versions(subject)?;
+    let Some(served) = versions.iter().rfind(|version| version.stored <= annotation.stored) else { return Ok(None) };
+
+    // A note can overtake the version that it names, and must then not be tied to the one before.
+    let awaits_parent = parents.iter().any(|parent| parent.origin == served.origin && parent.source.is_none());
+    if served.standing == ObjectStatus::Withdrawn || awaits_parent {
+        return Ok(None);
+    }
+    Ok(Some(LineageSource::of(served)))
+}
+
+/// Reads the inputs that a stored version names, and resolves their log leaves as far as this hub has mirrored
+/// them.
 pub(crate) fn parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<Parent>, StoreError> {
     let store = &service.store;
     let opening = store.logs.opening(&record.object.log, record.object.index)?;
@@ -156,7 +178,10 @@ pub(crate) fn parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<
             index => index?,
         };
 
-        let version = index.map_or(Ok(None), |index| version_at(store, &parent.log, index))?;
+        let version = match index {
+            Some(index) => version_at(store, &parent.log, index)?,
+            None => None,
+        };
         let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
         parents.push(Parent { log: parent.log, leaf: parent.leaf, index, origin, source });
     }

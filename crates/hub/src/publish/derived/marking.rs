@@ -32,33 +32,75 @@ pub fn may_quote(text: &MarkingClass, part: &MarkingClass, now: UnixSeconds) -> 
 
 /// The first restriction of an input that a derived object lacks, as the label or tag that states it.
 pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSeconds) -> Option<String> {
-    let embargo = input.not_before.filter(|end| *end > now && derived.not_before < Some(*end));
-    let destroy_by = input.destroy_by.filter(|limit| derived.destroy_by.is_none_or(|own| own > *limit));
-    // Many advisories and bundles use a copyright notice as their licence, which a tag cannot express.
-    let licences = input.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
-    // This purpose is consent to match the input's own values, not a restriction to inherit.
-    let purposes = input.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
-    let lacking = [
-        (derived.tlp < input.tlp).then(|| input.tlp.to_string()),
-        (derived.pap < input.pap).then(|| input.pap.to_string()),
-        (input.exercise && !derived.exercise).then(|| "exercise:cresset".to_owned()),
-        (input.strip_attribution && !derived.strip_attribution).then(|| "tlp:ex:chr".to_owned()),
-        exceeded(derived.groups.as_ref(), input.groups.as_ref()).map(|groups| format!("the sharing group {groups}")),
-        exceeded(derived.releasable_to.as_ref(), input.releasable_to.as_ref()).map(tag("releasable-to")),
-        exceeded(derived.releasable_to_hubs.as_ref(), input.releasable_to_hubs.as_ref()).map(tag("releasable-to-hubs")),
-        not_excluded(&derived.not_releasable_to, &input.not_releasable_to).map(tag("not-releasable-to")),
-        not_excluded(&derived.not_releasable_to_hubs, &input.not_releasable_to_hubs).map(tag("not-releasable-to-hubs")),
-        embargo.map(|end| time(end.0)).map(tag("not-before")),
-        destroy_by.map(|limit| time(limit.0)).map(tag("destroy-by")),
-        missing_term(&derived.purposes, purposes).map(tag("purpose")),
-        missing_term(&derived.lawful_bases, input.lawful_bases.iter()).map(tag("lawful-basis")),
-        missing_term(&derived.licences, licences).map(tag("licence")),
-    ];
-    lacking.into_iter().flatten().next()
+    if derived.tlp < input.tlp {
+        return Some(input.tlp.to_string());
+    }
+    if derived.pap < input.pap {
+        return Some(input.pap.to_string());
+    }
+    if input.exercise && !derived.exercise {
+        return Some("exercise:cresset".to_owned());
+    }
+    if input.strip_attribution && !derived.strip_attribution {
+        return Some("tlp:ex:chr".to_owned());
+    }
+
+    find_missing_recipient_limit(derived, input)
+        .or_else(|| find_missing_time_limit(derived, input, now))
+        .or_else(|| find_missing_use_limit(derived, input))
 }
 
-fn tag(predicate: &'static str) -> impl Fn(String) -> String {
-    move |value| format!("cresset:{predicate}=\"{}\"", value.escape_debug())
+fn find_missing_recipient_limit(derived: &MarkingClass, input: &MarkingClass) -> Option<String> {
+    if let Some(groups) = exceeded(derived.groups.as_ref(), input.groups.as_ref()) {
+        return Some(format!("the sharing group {groups}"));
+    }
+    if let Some(countries) = exceeded(derived.releasable_to.as_ref(), input.releasable_to.as_ref()) {
+        return Some(format_tag("releasable-to", &countries));
+    }
+    if let Some(hubs) = exceeded(derived.releasable_to_hubs.as_ref(), input.releasable_to_hubs.as_ref()) {
+        return Some(format_tag("releasable-to-hubs", &hubs));
+    }
+
+    if let Some(countries) = not_excluded(&derived.not_releasable_to, &input.not_releasable_to) {
+        return Some(format_tag("not-releasable-to", &countries));
+    }
+    let hubs = not_excluded(&derived.not_releasable_to_hubs, &input.not_releasable_to_hubs)?;
+    Some(format_tag("not-releasable-to-hubs", &hubs))
+}
+
+fn find_missing_time_limit(derived: &MarkingClass, input: &MarkingClass, now: UnixSeconds) -> Option<String> {
+    if let Some(end) = input.not_before
+        && end > now
+        && derived.not_before < Some(end)
+    {
+        return Some(format_tag("not-before", &time(end.0)));
+    }
+    if let Some(limit) = input.destroy_by
+        && derived.destroy_by.is_none_or(|own| own > limit)
+    {
+        return Some(format_tag("destroy-by", &time(limit.0)));
+    }
+    None
+}
+
+fn find_missing_use_limit(derived: &MarkingClass, input: &MarkingClass) -> Option<String> {
+    // This purpose is consent to match the input's own values, not a restriction to inherit.
+    let purposes = input.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
+    if let Some(purpose) = missing_term(&derived.purposes, purposes) {
+        return Some(format_tag("purpose", &purpose));
+    }
+    if let Some(basis) = missing_term(&derived.lawful_bases, input.lawful_bases.iter()) {
+        return Some(format_tag("lawful-basis", &basis));
+    }
+
+    // Many advisories and bundles use a copyright notice as their licence, which a tag cannot express.
+    let licences = input.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
+    let licence = missing_term(&derived.licences, licences)?;
+    Some(format_tag("licence", &licence))
+}
+
+fn format_tag(predicate: &str, value: &str) -> String {
+    format!("cresset:{predicate}=\"{}\"", value.escape_debug())
 }
 
 /// The input's list of permitted recipients, if the derived object permits others.

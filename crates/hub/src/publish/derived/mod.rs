@@ -46,6 +46,8 @@ impl Derivation {
 }
 
 impl ValidatedSources {
+    /// Adds one version of an input, with the markings that a derived object must inherit from it. Fails if it is
+    /// withdrawn. `versions` are all stored versions of that input, oldest first.
     fn add(
         &mut self,
         service: &Publisher,
@@ -56,17 +58,21 @@ impl ValidatedSources {
         if lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
             return Err(refusal(source.uuid, InputErrorKind::Withdrawn));
         }
+
         // The owner may have restricted the object since that version.
-        let newest = versions.last().filter(|record| record.object.version != source.version);
-        let read = versions.iter().find(|record| record.object.version == source.version);
-        for record in read.into_iter().chain(newest).filter(|record| record.standing != ObjectStatus::Withdrawn) {
+        let newer = versions.last().filter(|record| record.object.version != source.version);
+        let used = versions.iter().find(|record| record.object.version == source.version);
+        for record in used.into_iter().chain(newer).filter(|record| record.standing != ObjectStatus::Withdrawn) {
             if let Some(class) = container_class(catalog, record)? {
                 self.floors.entry(class).or_insert(source.uuid);
             }
         }
-        if newest.is_some() {
+
+        // Later versions may also restrict single parts, which the derived object could quote.
+        if newer.is_some() {
             self.raised.push((source.uuid, RaisedParts::since(catalog, &source, &ALL_VERSIONS, service.log.now())?));
         }
+
         self.sources.insert(source);
         Ok(())
     }
@@ -77,21 +83,19 @@ impl ValidatedSources {
         if self.sources.iter().any(|source| source.uuid == uuid) {
             return Err(refusal(uuid, InputErrorKind::Itself));
         }
+
         let container = planned.plan.units.first().map_or(&planned.parsed.object.marking, |unit| &unit.marking);
         let own = MarkingClass::from(container);
         let raised =
             self.raised.iter().flat_map(|(input, parts)| parts.inherited_by(own.tlp).map(move |part| (part, input)));
+
         // The strictest TLP first, so that one correction is enough.
-        match self
-            .floors
-            .iter()
-            .rev()
-            .chain(raised)
-            .find_map(|(floor, input)| Some((*input, lacking(&own, floor, now)?)))
-        {
-            Some((input, restriction)) => Err(refusal(input, InputErrorKind::Stricter(restriction))),
-            None => Ok(()),
+        for (floor, input) in self.floors.iter().rev().chain(raised) {
+            if let Some(restriction) = lacking(&own, floor, now) {
+                return Err(refusal(*input, InputErrorKind::Stricter(restriction)));
+            }
         }
+        Ok(())
     }
 }
 
@@ -121,6 +125,8 @@ pub(super) fn attach(
     }
 }
 
+/// Makes each plan derive from the inputs that the publisher named. Fails if an input is unknown or withdrawn, or
+/// is marked more strictly than one of the objects.
 fn attach_named(
     service: &Publisher,
     plans: &mut [PlannedPublish],
@@ -129,19 +135,28 @@ fn attach_named(
     if inputs.0.len().saturating_mul(plans.len()) > INPUTS_MAX {
         return Err(PublishError::TooManyInputs { inputs: inputs.0.len(), objects: plans.len() });
     }
-    let mut checked = ValidatedSources::default();
+
+    let mut validated = ValidatedSources::default();
     for input in &inputs.0 {
         let versions = service.catalog.versions(&input.uuid)?;
-        let read = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
-        let read = read.ok_or_else(|| refusal(input.uuid, InputErrorKind::Unknown))?;
-        let is_gone = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
-        if versions.last().is_some_and(is_gone) || (is_gone(read) && !superseded::is_hidden(&service.store, read)?) {
+        let used = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
+        let used = used.ok_or_else(|| refusal(input.uuid, InputErrorKind::Unknown))?;
+
+        // A superseded version is stored as withdrawn too, but may still be an input.
+        let is_withdrawn = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
+        if versions.last().is_some_and(is_withdrawn)
+            || (is_withdrawn(used) && !superseded::is_hidden(&service.store, used)?)
+        {
             return Err(refusal(input.uuid, InputErrorKind::Withdrawn));
         }
-        checked.add(service, LineageSource::of(read), &versions)?;
+        validated.add(service, LineageSource::of(used), &versions)?;
     }
-    plans.iter().try_for_each(|planned| checked.permit(planned, service.log.now()))?;
-    let sources = Arc::new(checked.sources);
+
+    for planned in plans.iter() {
+        validated.permit(planned, service.log.now())?;
+    }
+
+    let sources = Arc::new(validated.sources);
     for planned in plans {
         planned.derivation = Derivation::From(sources.clone());
     }

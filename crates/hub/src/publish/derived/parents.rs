@@ -36,18 +36,21 @@ pub(in crate::publish) fn parents_of_views(
     planned: &PlannedPublish,
 ) -> Result<Vec<BTreeSet<ParentRef>>, StoreError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(Vec::new()) };
+
     let mut parents = vec![BTreeSet::<ParentRef>::new(); planned.plan.views.len()];
     for source in sources {
-        if parents.iter().all(|named| named.len() >= PARENTS_MAX) {
+        if parents.iter().all(|view_parents| view_parents.len() >= PARENTS_MAX) {
             break;
         }
+
+        // Naming an input reveals that it exists, so every recipient of the view must have received it.
         let leaves = leaves_of(service, source)?;
-        for (view, named) in planned.plan.views.iter().zip(&mut parents) {
-            let shared = leaves.iter().find(|given| view.hubs.iter().all(|hub| given.hubs.contains(hub)));
-            if let Some(given) = shared
-                && named.len() < PARENTS_MAX
+        for (view, view_parents) in planned.plan.views.iter().zip(&mut parents) {
+            let shared = leaves.iter().find(|delivered| view.hubs.iter().all(|hub| delivered.hubs.contains(hub)));
+            if let Some(delivered) = shared
+                && view_parents.len() < PARENTS_MAX
             {
-                named.insert(given.leaf);
+                view_parents.insert(delivered.leaf);
             }
         }
     }
@@ -56,10 +59,11 @@ pub(in crate::publish) fn parents_of_views(
 
 /// Encodes the publication metadata with its parent references, or without them if a long marking leaves no room.
 pub(in crate::publish) fn share_with(mut share: PublishShare, parents: Option<&BTreeSet<ParentRef>>) -> Vec<u8> {
-    let without = share.to_bytes();
-    let Some(parents) = parents.filter(|parents| !parents.is_empty()) else { return without };
+    let plain = share.to_bytes();
+    let Some(parents) = parents.filter(|parents| !parents.is_empty()) else { return plain };
     share.parents = Some(parents.iter().copied().collect());
-    Some(share.to_bytes()).filter(|with| with.len() <= SHARE_BYTES_MAX).unwrap_or(without)
+    let extended = share.to_bytes();
+    if extended.len() <= SHARE_BYTES_MAX { extended } else { plain }
 }
 
 fn leaves_of(service: &Publisher, source: &LineageSource) -> Result<Vec<DeliveredLeaf>, StoreError> {
@@ -89,6 +93,7 @@ fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<De
         Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
+
     let mut hubs = BTreeSet::from([record.origin]);
     if let Some(wire) = &entry.header
         && let Ok(header) = EnvelopeHeader::from_wire(wire, &service.log.consortium, &log)

@@ -21,6 +21,7 @@ use super::marking::may_quote;
 use crate::catalog::lineage::LineageSource;
 use crate::catalog::superseded::UnservedSuccessor;
 use crate::catalog::{Catalog, CurrentVersion};
+use crate::publish::class_index::ClassIndex;
 
 /// Every version.
 pub(crate) const ALL_VERSIONS: RangeInclusive<ObjectVersion> = ObjectVersion(0)..=ObjectVersion(u64::MAX);
@@ -41,8 +42,8 @@ pub(crate) struct RaisedParts {
 /// The markings under which each field of a version occurs.
 struct FieldMarkings {
     classes: Vec<MarkingClass>,
-    /// A field's hash and the index of its class, sorted.
-    fields: Vec<(u64, usize)>,
+    /// By the hash of each field.
+    fields: ClassIndex<u64>,
 }
 
 impl RaisedParts {
@@ -62,32 +63,48 @@ impl RaisedParts {
             .rev()
             .filter(|copy| copy.object.version > base.object.version && among.contains(&copy.object.version));
         for copy in later.by_ref().take(LATER_VERSIONS_MAX) {
-            let units = || Ok(catalog.open_if_readable(&copy.object)?.map(|view| view.units().clone()));
-            raised.compare(catalog, base, &classes_of(catalog, copy)?, units, now)?;
+            let load_units = || Ok(catalog.open_if_readable(&copy.object)?.map(|view| view.units().clone()));
+            raised.compare(catalog, base, &classes_of(catalog, copy)?, load_units, now)?;
         }
         raised.has_gaps |= later.next().is_some();
 
-        // Of a refused or lost version, only the strictest marking is known, and it may be that of any part.
-        // That holds after further versions too, which may have dropped the part.
+        raised.add_unreadable_versions(catalog, source, base, &copies, now)?;
+        Ok(raised)
+    }
+
+    /// Adds the markings of later versions that were refused or lost.
+    ///
+    /// Only their strictest marking is known, and it may be that of any part. That holds after further versions too, which may have
+    /// dropped the part.
+    fn add_unreadable_versions(
+        &mut self,
+        catalog: &Catalog,
+        source: &LineageSource,
+        base: &ObjectRecord,
+        copies: &[ObjectRecord],
+        now: UnixSeconds,
+    ) -> Result<(), StoreError> {
         let mut unread = Vec::new();
         if let Some(successor) = UnservedSuccessor::of(&catalog.store, &base.object)?
             && copies.iter().all(|copy| copy.object.version != successor.version)
         {
             unread.push((successor.version, MarkingClass::from(&successor.marking)));
         }
+
         if let CurrentVersion::Withdrawn(current) = catalog.current(&source.uuid)?
             && current.is_content_lost()
         {
             unread.extend(strictest_class(&current).map(|class| (current.object.version, class)));
         }
 
+        // Such a marking counts only if it is stricter than the last readable version before it.
         for (version, class) in unread {
             let before = copies.iter().rfind(|copy| copy.object.version < version).unwrap_or(base);
             if strictest_class(before).is_none_or(|known| !may_quote(&known, &class, now)) {
-                raised.assumed.insert(class);
+                self.assumed.insert(class);
             }
         }
-        Ok(raised)
+        Ok(())
     }
 
     /// Compares a source with a version that is not published yet.
@@ -138,6 +155,7 @@ impl RaisedParts {
         *known = before.min(*known);
     }
 
+    /// Adds the markings that a later version raises on fields of `base`.
     fn compare(
         &mut self,
         catalog: &Catalog,
@@ -164,17 +182,22 @@ impl RaisedParts {
             return Ok(());
         };
 
-        for hash in before.hashes() {
-            let new = after.classes_at(hash);
-            let old = before.classes_at(hash);
-            // A field can occur under several markings. It is restricted if it gains one, and no occurrence is as open as before.
-            for was in old.iter().filter(|was| !new.iter().any(|class| may_quote(was, class, now))) {
-                for class in new.iter().filter(|class| !old.contains(*class)) {
-                    self.add(was.tlp, class);
-                }
-            }
+        for hash in before.fields.keys() {
+            self.compare_field(&before.classes_at(hash), &after.classes_at(hash), now);
         }
         Ok(())
+    }
+
+    /// A field can occur under several markings. It is restricted if it gains one, and no occurrence is as open as before.
+    fn compare_field(&mut self, old_classes: &[&MarkingClass], new_classes: &[&MarkingClass], now: UnixSeconds) {
+        for old in old_classes {
+            if new_classes.iter().any(|new| may_quote(old, new, now)) {
+                continue;
+            }
+            for new in new_classes.iter().filter(|new| !old_classes.contains(new)) {
+                self.add(old.tlp, new);
+            }
+        }
     }
 }
 
@@ -183,7 +206,7 @@ impl FieldMarkings {
         let markings = Vec::from_iter(BTreeSet::from_iter(units.markings()));
         let mut fields = Vec::new();
         for unit in units.iter() {
-            let class = markings.partition_point(|marking| **marking < unit.marking);
+            let class = markings.partition_point(|marking| **marking < unit.marking) as u32;
             fields.extend(unit.attributes.iter().map(|field| (hasher.hash_one((unit.uuid, &field.value)), class)));
             // A value may return in an element with another UUID.
             fields.extend(schema.value(&unit).map(|field| (hasher.hash_one(&field.value), class)));
@@ -192,19 +215,11 @@ impl FieldMarkings {
             }
         }
 
-        fields.sort_unstable();
-        fields.dedup();
-        Self { classes: markings.into_iter().map(MarkingClass::from).collect(), fields }
-    }
-
-    fn hashes(&self) -> impl Iterator<Item = u64> {
-        self.fields.chunk_by(|one, next| one.0 == next.0).filter_map(|equal| Some(equal.first()?.0))
+        Self { classes: markings.into_iter().map(MarkingClass::from).collect(), fields: ClassIndex::new(fields) }
     }
 
     fn classes_at(&self, hash: u64) -> Vec<&MarkingClass> {
-        let start = self.fields.partition_point(|(other, _)| *other < hash);
-        let equal = self.fields.iter().skip(start).take_while(|(other, _)| *other == hash);
-        equal.filter_map(|(_, class)| self.classes.get(*class)).collect()
+        self.fields.find_classes(hash).filter_map(|class| self.classes.get(class as usize)).collect()
     }
 }
 

@@ -33,7 +33,8 @@ struct FileTraits {
 }
 
 impl LastEdition {
-    /// Fails for a withdrawn feed, which a scheduled job must not bring back.
+    /// Loads the served edition of the feed that `edition` continues. Fails for a withdrawn feed, which a scheduled
+    /// job must not bring back.
     pub(super) fn load(service: &Publisher, edition: &Edition) -> Result<Self, ServiceError> {
         let record = match service.catalog.current(&edition.uuid)? {
             CurrentVersion::Live(record) => record,
@@ -44,6 +45,8 @@ impl LastEdition {
             }
             CurrentVersion::Withdrawn(_) | CurrentVersion::Absent => return Ok(Self::default()),
         };
+
+        // Collect its values, and its label if one was stated.
         let mut last = Self::default();
         if let Some(view) = service.catalog.open_if_readable(&record.object)? {
             for unit in view.units().iter() {
@@ -56,6 +59,8 @@ impl LastEdition {
                 }
             }
         }
+
+        // A row of two flags describes the file that it came from.
         let row = service.store.cursors.cursor(&feed_key(&edition.uuid))?.unwrap_or_default();
         if let [ends_mid_line, has_label] = *row.as_slice() {
             last.file = Some(FileTraits { ends_mid_line: ends_mid_line != 0, has_label: has_label != 0 });
@@ -82,15 +87,26 @@ impl LastEdition {
                 "it drops {dropped} of {before} values, more than {max_drop} %, so it may be cut off"
             ));
         }
+
         if dropped > 0 && edition.header.ends_mid_line && self.file.is_some_and(|file| !file.ends_mid_line) {
             return Some("it ends in the middle of a line, unlike the last edition, so it may be cut off".to_owned());
         }
+
+        if edition.has_label {
+            return None;
+        }
+
         // Without any label, other hubs would lose the feed. With a wider one, a lost footer would release it.
-        let earlier = self.label.filter(|_| !edition.has_label)?;
-        let is_lost = label.is_none_or(|label| label < earlier && self.file.is_none_or(|file| file.has_label));
-        is_lost.then(|| {
-            format!("it states no label, and the last edition is {}, so check the label that you set", earlier.label())
-        })
+        let earlier = self.label?;
+        let had_own_label = self.file.is_none_or(|file| file.has_label);
+        let is_label_lost = label.is_none_or(|label| label < earlier && had_own_label);
+        if !is_label_lost {
+            return None;
+        }
+        Some(format!(
+            "it states no label, and the last edition is {}, so check the label that you set",
+            earlier.label()
+        ))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
 use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 
 use super::comparison::{LastEdition, remember_file};
@@ -39,62 +39,55 @@ pub enum FeedPublisher {
 }
 
 impl Publisher {
-    /// Publishes an imported edition. `front` is the plan or the trial policies that the query announces.
+    /// Publishes a list as the next edition of its feed. `prefix` is the saved plan or the trial policies that the
+    /// query announces.
     pub(in crate::publish) async fn publish_edition(
         self: &Arc<Self>,
-        by: FeedPublisher,
-        front: Vec<u8>,
+        sender: FeedPublisher,
+        prefix: Vec<u8>,
         document: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let (user, owner) = match by {
+        let (user, owner) = match sender {
             FeedPublisher::Operator(user) => (user, None),
             FeedPublisher::Connector => (None, None),
             FeedPublisher::Organisation(organisation) => (None, Some(organisation)),
         };
-        let _turn = self.editions.lock().await;
-        let load = move |service: &Self| -> Result<(ScreenedEdition, LastEdition), ServiceError> {
-            let screened = intake::identify_edition(service, &document, owner)?;
-            LastEdition::load(service, &screened.edition).map(|last| (screened, last))
-        };
-        let (ScreenedEdition { mut edition, withdrawn }, last) = self.blocking(load).await?;
+
+        // Compare it with the last edition, to catch a broken download. No other edition may be released in
+        // between.
+        let _editions_lock = self.editions.lock().await;
+        let (ScreenedEdition { mut edition, withdrawn }, last) =
+            self.blocking(move |service| load_editions(service, &document, owner)).await?;
         let change = last.change_to(&edition);
         let mut warnings = check(&edition, &last, change.dropped, &query)?;
         if !withdrawn.is_empty() {
-            warnings.extend(self.blocking(move |service| name_withdrawn(service, by, &withdrawn)).await?);
+            warnings.extend(self.blocking(move |service| name_withdrawn(service, sender, &withdrawn)).await?);
         }
 
         let document = std::mem::take(&mut edition.document);
         let uuid = edition.uuid;
         let is_dry_run = query.dry_run;
-        if let Some(organisation) = owner.filter(|_| !is_dry_run) {
-            self.blocking(move |service| {
-                // An edition that came back from other hubs after a restore has no claim.
-                service.adopt(&uuid, &organisation)?;
-                service.claim(&OwnershipClaim {
-                    organisation,
-                    object: uuid,
-                    media_type: EDITION_MEDIA_TYPE,
-                    version: None,
-                })
-            })
-            .await?;
+        if !is_dry_run && let Some(organisation) = owner {
+            self.blocking(move |service| claim_feed(service, uuid, organisation)).await?;
         }
 
         // A saved plan got its version when it was made.
         if query.plan_bytes.is_none() {
-            let order = self.order(&query)?;
-            self.blocking(move |service| renumber_if_stricter(service, uuid, &order)).await?;
+            let parameters = self.order(&query)?;
+            self.blocking(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
         }
 
-        let (mut response, unchanged) = if is_dry_run || query.plan_bytes.or(query.policy_bytes).is_some() {
-            (self.publish(user, [front, document].concat(), query).await?, false)
+        let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
+        let (mut response, unchanged) = if is_dry_run || has_prefix {
+            (self.publish(user, [prefix, document].concat(), query).await?, false)
         } else {
-            self.release_edition(by, user, document, last.record, &query).await?
+            self.release_edition(sender, user, document, last.record, &query).await?
         };
         if !is_dry_run {
             self.blocking(move |service| Ok(remember_file(service, &edition)?)).await?;
         }
+
         if let Some(object) = response.objects.first_mut() {
             object.feed = Some(FeedChange { unchanged, ..change });
             object.warnings.extend(warnings);
@@ -102,34 +95,37 @@ impl Publisher {
         Ok(response)
     }
 
-    /// Returns the response, and whether the edition was published or put on hold before.
+    /// Releases an edition, unless the same one is published or on hold already. Returns the response, and whether
+    /// it was such a repeat.
     async fn release_edition(
         self: &Arc<Self>,
-        by: FeedPublisher,
+        sender: FeedPublisher,
         user: Option<u32>,
         document: Vec<u8>,
         last: Option<ObjectRecord>,
         query: &PublishQuery,
     ) -> Result<(PublishResponse, bool), ServiceError> {
         let options = options(query.label.as_deref(), query.distribution.as_deref())?;
-        let (native, mut order) = self.take_in(document, options, user, self.order(query)?).await?;
-        let numbered = order.amendments.keys().next().copied();
+        let (native, mut parameters) = self.take_in(document, options, user, self.order(query)?).await?;
+        let numbered = parameters.amendments.keys().next().copied();
         let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
-        // The destroy-by time is part of every unit, so a new one changes them all. Keep it for a tenth of the period.
-        let earliest = order.retain_s.map(|seconds| self.log.now().0.saturating_add(seconds - seconds / 10));
-        let inherited = last.as_ref().and_then(|record| record.retain_until);
-        let inherited = inherited.filter(|time| earliest.is_some_and(|earliest| time.0 >= earliest));
-        order.destroy_by = order.destroy_by.into_iter().chain(inherited).min();
+
+        if let Some(inherited) = find_reusable_destroy_by(self, last.as_ref(), &parameters) {
+            parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
+        }
 
         let hold_s = query.hold_s;
-        let asked = order.clone();
-        let find = move |service: &Self| find_repeat(service, by, (uuid, version), last, &asked, hold_s);
+        let requested = parameters.clone();
+        let find = move |service: &Self| find_repeat(service, sender, (uuid, version), last, &requested, hold_s);
         if let Some(response) = self.blocking(find).await? {
             return Ok((response, true));
         }
-        let terms = PublishMode::Order(order);
-        let request = ReleaseRequest { native: native.into(), terms, publisher: user, hold_s, keep_at_home: false };
+
+        let mode = PublishMode::Order(parameters);
+        let request =
+            ReleaseRequest { native: native.into(), terms: mode, publisher: user, hold_s, keep_at_home: false };
         let response = self.release(request).await?;
+
         if response.objects.iter().any(|object| object.release.is_some()) {
             // It has overtaken any editions that are still on hold.
             self.blocking(move |service| Ok(hold::withhold(service, |held| held.0 == uuid && held.1 <= version)?))
@@ -139,10 +135,38 @@ impl Publisher {
     }
 }
 
+/// Identifies a new edition, and loads the one that it replaces.
+fn load_editions(
+    service: &Publisher,
+    document: &[u8],
+    owner: Option<ObjectUuid>,
+) -> Result<(ScreenedEdition, LastEdition), ServiceError> {
+    let screened = intake::identify_edition(service, document, owner)?;
+    let last = LastEdition::load(service, &screened.edition)?;
+    Ok((screened, last))
+}
+
+fn claim_feed(service: &Publisher, feed: ObjectUuid, organisation: ObjectUuid) -> Result<(), ServiceError> {
+    // An edition that came back from other hubs after a restore has no claim.
+    service.adopt(&feed, &organisation)?;
+    service.claim(&OwnershipClaim { organisation, object: feed, media_type: EDITION_MEDIA_TYPE, version: None })
+}
+
+/// The last edition's destroy-by time, for a tenth of the retention period. It is part of every unit, so a new one changes them all.
+fn find_reusable_destroy_by(
+    service: &Publisher,
+    last: Option<&ObjectRecord>,
+    parameters: &PublishParameters,
+) -> Option<UnixSeconds> {
+    let period = parameters.retain_s?;
+    let earliest = service.log.now().0.saturating_add(period - period / 10);
+    last?.retain_until.filter(|time| time.0 >= earliest)
+}
+
 /// Warns of the withdrawals that keep rows out of an edition. An organisation must not learn of these objects.
 fn name_withdrawn(
     service: &Publisher,
-    by: FeedPublisher,
+    sender: FeedPublisher,
     withdrawn: &BTreeSet<ObjectUuid>,
 ) -> Result<Vec<String>, ServiceError> {
     let snapshot = service.membership.snapshot();
@@ -157,7 +181,7 @@ fn name_withdrawn(
              to publish them, run `cresset withdrawals allow {uuid} --reason TEXT`"
         );
 
-        match by {
+        match sender {
             FeedPublisher::Operator(_) => warnings.push(warning),
             FeedPublisher::Connector | FeedPublisher::Organisation(_) => tracing::warn!("{warning}"),
         }
@@ -176,16 +200,20 @@ fn check(
     if max_drop > 100 {
         return Err(ServiceError::usage("invalid `max_drop`: expected 0 to 100 per cent"));
     }
+
     let mut warnings = Vec::new();
     if edition.excluded > 0 {
         warnings.push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
     }
+
     let label = options(query.label.as_deref(), None)?.label;
     // A plan is checked when it is saved.
     let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
-    if let Some(doubt) = last.doubt(edition, dropped, label, max_drop).filter(|_| !is_confirmed) {
+    if !is_confirmed && let Some(doubt) = last.doubt(edition, dropped, label, max_drop) {
         let name = &edition.header.name;
         let message = format!("this edition of `{name}` needs confirmation: {doubt}");
+
+        // A dry run only warns, unless it saves a plan.
         if !query.dry_run || query.plan_out {
             let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
             return Err(ServiceError::usage(message).hint(hint));
@@ -198,38 +226,44 @@ fn check(
 /// The response for an edition that is released or on hold already, for the same recipients and under the same policy.
 fn find_repeat(
     service: &Publisher,
-    by: FeedPublisher,
+    sender: FeedPublisher,
     (uuid, version): (ObjectUuid, ObjectVersion),
     last: Option<ObjectRecord>,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
     hold_s: Option<u64>,
 ) -> Result<Option<PublishResponse>, ServiceError> {
     let engine = service.policy.current();
-    let is_same = |table: &ReleaseAudit| {
+    let is_same_release = |table: &ReleaseAudit| {
         !table.groups_of_recipients().is_empty()
             && table.bundles == engine.bundles()
-            && PublishParameters::of(table, None).addressing == order.addressing
+            && PublishParameters::of(table, None).addressing == parameters.addressing
     };
+
     let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
     let response = PublishResponse { objects: vec![object], plan: None, hold: None };
+
+    // The hub serves this version already.
     if let Some(record) = last.filter(|record| record.object.version == version) {
         let tables = release_tables(&service.catalog, &record)?;
-        if !tables.first().is_some_and(is_same) {
+        if !tables.first().is_some_and(is_same_release) {
             return Ok(None);
         }
         let Some(entitled) = still_entitled(service, &engine, &tables) else { return Ok(None) };
 
         // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
-        if matches!(by, FeedPublisher::Operator(_)) && !redelivery::repeat_copy(service, &record, &entitled)? {
+        if matches!(sender, FeedPublisher::Operator(_)) && !redelivery::repeat_copy(service, &record, &entitled)? {
             return Ok(None);
         }
         return Ok(Some(response));
     }
+
+    // It may be on hold. That is no repeat if the request asks for a release at once.
     for (number, held) in hold::list(service)? {
+        let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
         if hold_s != Some(0)
-            && held.refused.is_none()
-            && held.objects == [(uuid, version)]
-            && hold::planned(service, number)?.is_some_and(|(plan, _)| plan.objects.iter().all(|it| is_same(&it.table)))
+            && is_waiting
+            && let Some((plan, _)) = hold::planned(service, number)?
+            && plan.objects.iter().all(|object| is_same_release(&object.table))
         {
             return Ok(Some(PublishResponse { hold: Some(hold_answer(service, number, &held)), ..response }));
         }
@@ -244,6 +278,7 @@ fn still_entitled(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit])
 
     let mut entitled = BTreeSet::new();
     for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
+        // Ask policy about the hub as it is now, under the addressing of the first release.
         let principal = HubPrincipal {
             named: first.named.contains(&hub.id),
             groups: snapshot.groups_of(hub),

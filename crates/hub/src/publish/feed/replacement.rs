@@ -8,11 +8,11 @@ use crate::error::ServiceError;
 use crate::order::{PublishParameters, destroy_by_of};
 use crate::publish::{Publisher, destroy_by, hold, numbering};
 
-/// Makes the next edition a new version if the last one is released or on hold under wider options than `order`.
+/// Makes the next edition a new version if the last one is released or on hold under wider options than `parameters`.
 pub(super) fn renumber_if_stricter(
     service: &Publisher,
     feed: ObjectUuid,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<(), ServiceError> {
     let Some((version, _)) = numbering::numbered(service, &feed)? else { return Ok(()) };
     let version = ObjectVersion(version);
@@ -24,13 +24,15 @@ pub(super) fn renumber_if_stricter(
             && held.objects == [(feed, version)]
             && let Some((plan, _)) = hold::planned(service, number)?
         {
-            is_stricter |= plan.objects.iter().any(|object| restricts(service, order, &object.table));
+            is_stricter |= plan.objects.iter().any(|object| restricts(service, parameters, &object.table));
         }
     }
 
     for copy in own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
         is_stricter |= match recipients(&service.catalog, copy)? {
-            Recipients::Recorded(tables) => tables.iter().any(|table| restricts(service, order, table)),
+            Recipients::Recorded(tables) => tables.iter().any(|table| restricts(service, parameters, table)),
+
+            // A restore has lost the options of that release, so assume that they were wider.
             Recipients::Unknown(_) => true,
         };
     }
@@ -41,19 +43,19 @@ pub(super) fn renumber_if_stricter(
     Ok(())
 }
 
-/// Whether `order` leaves out a hub or group of a release, or ends before it.
-fn restricts(service: &Publisher, order: &PublishParameters, release: &ReleaseAudit) -> bool {
+/// Whether `parameters` leaves out a hub or group of a release, or ends before it.
+fn restricts(service: &Publisher, parameters: &PublishParameters, release: &ReleaseAudit) -> bool {
     // A release of history names the new member, which the publisher never did.
     if release.is_history() {
         return false;
     }
 
     let before = PublishParameters::of(release, None).addressing;
-    let now = &order.addressing;
+    let now = &parameters.addressing;
     if !before.to.is_subset(&now.to) || !before.groups.is_subset(&now.groups) || (now.only && !before.only) {
         return true;
     }
 
-    let Some(requested) = destroy_by::requested(order, service.log.now()) else { return false };
+    let Some(requested) = destroy_by::requested(parameters, service.log.now()) else { return false };
     destroy_by_of(release).is_none_or(|time| requested < time)
 }

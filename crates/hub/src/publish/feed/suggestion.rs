@@ -23,16 +23,23 @@ pub(in crate::publish) fn suggest_feed(
     let Some(list) = ListDocument::parse(document).filter(|list| list.value_count() >= SAMPLE) else {
         return Ok(Vec::new());
     };
+
+    // Count how many of the sampled values each stored object has.
     let terms = Vec::from_iter(list.sample(SAMPLE).into_iter().map(SearchTerm::Exact));
     let mut hits = BTreeMap::<ObjectUuid, usize>::new();
-    for uuid in service.catalog.candidates_each(&terms)?.into_iter().flatten().flatten() {
-        *hits.entry(uuid).or_default() += 1;
+    for candidates in service.catalog.candidates_each(&terms)? {
+        for uuid in candidates.unwrap_or_default() {
+            *hits.entry(uuid).or_default() += 1;
+        }
     }
+    hits.retain(|_, count| *count * 4 >= terms.len() * 3);
+
     let mut similar = Vec::new();
-    for (uuid, _) in hits.into_iter().filter(|(_, count)| count * 4 >= terms.len() * 3).take(CANDIDATES_MAX) {
+    for uuid in hits.into_keys().take(CANDIDATES_MAX) {
         // A value can have several units, such as its tags.
         let units_max = 4 * list.value_count() as u64;
-        if service.catalog.current(&uuid)?.live().is_some_and(|it| it.origin == service.me && it.units <= units_max) {
+        let Some(record) = service.catalog.current(&uuid)?.live() else { continue };
+        if record.origin == service.me && record.units <= units_max {
             let warning = format!(
                 "this list is nearly the same as {}, whose values all stay listed; with `--feed NAME`, each edition replaces the last",
                 uuid.hyphenated()

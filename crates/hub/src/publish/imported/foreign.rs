@@ -42,10 +42,10 @@ impl ForeignView {
 
     /// Removes locally erased values. If nothing would remain, returns the view unchanged, and the suppression list rejects it.
     pub(super) fn without_erased_values(self, service: &Publisher) -> Result<Self, StoredViewError> {
-        let needle = service.suppressions.erased_values();
+        let matcher = service.suppressions.erased_values();
         let formats = &service.catalog.formats;
-        if has_value(formats, &self.view, &needle)
-            && let Some(rest) = RedactedView::new(formats, &self.view, &self.payload, &needle)
+        if has_value(formats, &self.view, &matcher)
+            && let Some(rest) = RedactedView::new(formats, &self.view, &self.payload, &matcher)
         {
             return Self::read(service, self.view.share(), rest.payload);
         }
@@ -58,6 +58,7 @@ impl ForeignView {
         let units = in_planned_order(self.view.units());
         let container = units.first().filter(|unit| unit.kind == UnitKind::Container);
         let marking = container.map(|unit| unit.marking.clone()).ok_or(PlanError::NoContainer)?;
+
         let schema = service.catalog.formats.schema(&share.media_type);
         let source = fields::of_object(schema, &units, FieldRoles::CREATOR_ID);
         let withdrawn = (self.withdrawn_copies as u64).to_be_bytes();
@@ -76,29 +77,35 @@ impl ForeignView {
     /// Builds the publication metadata for a per-recipient view with this marking.
     pub(in crate::publish) fn share(&self, marking: Marking) -> PublishShare {
         let mut share = self.view.share().clone();
-        (share.retention, share.marking) = (marking.destroy_by, marking);
+        share.retention = marking.destroy_by;
+        share.marking = marking;
         share
     }
 
     /// The payload, redacted to what `keep` selects. Units are numbered as in [`Self::object`].
     pub(in crate::publish) fn cut(&self, keep: KeepPredicate<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
         let units = self.view.units();
+
+        // A plan has the top-level unit first, wherever it is stored.
         let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
-        let planned = |stored: usize| if stored == container { 0 } else { stored + usize::from(stored < container) };
+        let to_plan_position =
+            |stored: usize| if stored == container { 0 } else { stored + usize::from(stored < container) };
+
         let is_whole = units.iter().enumerate().all(|(stored, unit)| {
-            let number = planned(stored);
+            let number = to_plan_position(stored);
             keep(number, &unit, None) && unit.attributes.iter().all(|field| keep(number, &unit, Some(field)))
         });
         if is_whole {
             return Ok(Cow::Borrowed(self.payload.as_slice()));
         }
+
         // The callback runs once per unit, in order and before the unit's fields.
         let seen = Cell::new(0_usize);
-        let numbered = |unit: &Unit, field: Option<&Attribute>| {
+        let keep_by_position = |unit: &Unit, field: Option<&Attribute>| {
             seen.set(seen.get() + usize::from(field.is_none()));
-            keep(planned(seen.get().saturating_sub(1)), unit, field)
+            keep(to_plan_position(seen.get().saturating_sub(1)), unit, field)
         };
-        redact_attributes(&self.payload, self.view.share(), &numbered).map(Cow::Owned)
+        redact_attributes(&self.payload, self.view.share(), &keep_by_position).map(Cow::Owned)
     }
 }
 

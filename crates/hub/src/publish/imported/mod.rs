@@ -60,23 +60,24 @@ pub(crate) fn sift_all(
     source: &ImportSource<'_>,
     objects: Vec<TransferredObject>,
 ) -> Result<Vec<Result<ForeignView, ImportRejection>>, PublishError> {
-    let sieve = sift::ImportFilter::new(service, source)?;
-    Ok(parallel::PUBLISH.map(objects, |arrived| sieve.sift(arrived)))
+    let filter = sift::ImportFilter::new(service, source)?;
+    Ok(parallel::PUBLISH.map(objects, |object| filter.sift(object)))
 }
 
 /// Plans views in order, under the current roster and policy. Each is stored locally even if it has no recipient.
 pub(crate) fn plan_all(
     service: &Publisher,
     views: Vec<ForeignView>,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<Vec<Result<PlannedPublish, PublishError>>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
-    let planner = Planner::new(service, &snapshot, &engine, order)?;
-    let to_nobody = order.to_nobody();
+    let planner = Planner::new(service, &snapshot, &engine, parameters)?;
+    let to_nobody = parameters.to_nobody();
+
     let plan = |foreign: ForeignView| -> Result<PlannedPublish, PublishError> {
         let parsed = ParsedObject { object: foreign.object(service)?, warnings: Vec::new() };
-        let mut planned = planner.plan(parsed, order)?;
+        let mut planned = planner.plan(parsed, parameters)?;
         // Imports run unattended, so an object that needs approval stays at this hub.
         if planned.plan.audit.needs_second_person() {
             planned = planner.plan(planned.parsed, &to_nobody)?;

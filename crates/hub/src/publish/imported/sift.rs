@@ -78,10 +78,12 @@ impl<'a> ImportFilter<'a> {
         Ok(Self { service, source, roster: source.chain.effective(), engine, own_country })
     }
 
-    pub(super) fn sift(&self, arrived: TransferredObject) -> Result<ForeignView, ImportRejection> {
+    /// Verifies an object from a partner, and returns the part of it that this hub accepts.
+    pub(super) fn sift(&self, transferred: TransferredObject) -> Result<ForeignView, ImportRejection> {
         let service = self.service;
-        let proof = arrived.origin_proof();
-        let TransferredObject { share, view, origin, barred, .. } = arrived;
+        let proof = transferred.origin_proof();
+        let TransferredObject { share, view, origin, barred, .. } = transferred;
+
         // Checking the object's overall marking is enough, because no part of it can be marked more strictly.
         match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
             Some(barred @ (TransferDenial::AboveCeiling { .. } | TransferDenial::NamesMembers)) => {
@@ -90,19 +92,22 @@ impl<'a> ImportFilter<'a> {
             Some(barred) => return Err(unusable(barred)),
             None => {}
         }
+
         let format = self.format(&share.media_type)?;
         let whole = ForeignView::read(service, &proof.attach(share).map_err(unusable)?, view).map_err(unusable)?;
         let object = whole.object(service).map_err(unusable)?;
         if self.is_bridge() && object.kind != ObjectKind::Intelligence {
             return Err(forbidden("telemetry and notifications of victims never cross a bridge"));
         }
+
+        // The origin has committed to its markings, so whatever policy or the detectors object to must be removed.
         let admitted = self.admitted_units(format, &object, &origin)?;
-        let found = self.detect(format, &object)?;
-        let rest = self.rest(whole, &object, &admitted, &found)?;
+        let detected = self.detect(format, &object)?;
+        let accepted = self.rest(whole, &object, &admitted, &detected)?;
         format
-            .check(&rest.view)
+            .check(&accepted.view)
             .map_err(|error| forbidden(format!("the accepted parts do not form a valid document: {error}")))?;
-        Ok(rest)
+        Ok(accepted)
     }
 
     fn is_bridge(&self) -> bool {
@@ -127,9 +132,12 @@ impl<'a> ImportFilter<'a> {
         object: &CtiObject,
         origin: &VerifiedOrigin,
     ) -> Result<Vec<bool>, ImportRejection> {
-        let unlisted = || unusable("the partner's roster does not list the origin hub");
-        let hub = self.roster.hub(&origin.hub).ok_or_else(unlisted)?;
+        let Some(hub) = self.roster.hub(&origin.hub) else {
+            return Err(unusable("the partner's roster does not list the origin hub"));
+        };
         let principal = principal_of(hub);
+
+        // Across an air gap, decide as if this hub were the sender, which belongs to the same organisation.
         let situation = DecisionContext {
             owner: true,
             own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
@@ -141,6 +149,8 @@ impl<'a> ImportFilter<'a> {
             },
             ..DecisionContext::new(self.service.log.now(), self.own_country)
         };
+
+        // Units with the same marking class share one decision.
         let UnitClassification { classes, container, by_unit } = UnitClassification::of(&object.units, format.schema())
             .ok_or_else(|| unusable("the object has no top-level unit"))?;
         let objections =
@@ -148,7 +158,9 @@ impl<'a> ImportFilter<'a> {
         if let Some(Some(objection)) = objections.get(container) {
             return Err(forbidden(objection));
         }
-        Ok(by_unit.into_iter().map(|class| matches!(objections.get(class), Some(None))).collect())
+
+        let is_admitted = |class: usize| objections.get(class).is_some_and(Option::is_none);
+        Ok(by_unit.into_iter().map(is_admitted).collect())
     }
 
     /// The reason to reject units of a class, if any. A rule that requires review also rejects, as there is no envelope to queue.
@@ -172,12 +184,20 @@ impl<'a> ImportFilter<'a> {
             situation.own_groups = class.groups.clone().unwrap_or_default();
             if origin.hub == self.source.sender {
                 // These restrict an owner's recipients, not the owner itself.
-                (class.releasable_to, class.releasable_to_hubs) = (None, None);
+                class.releasable_to = None;
+                class.releasable_to_hubs = None;
             }
         }
+
         let decision = self.engine.decide(&DecisionInput::admit(class, origin.clone(), situation));
-        let rule = || decision.rules.first().map(|rule| format!("{}: {}", rule.id, rule.words));
-        (!decision.is_permit()).then(|| rule().unwrap_or_else(|| "no rule admits it".to_owned()))
+        if decision.is_permit() {
+            return None;
+        }
+
+        match decision.rules.first() {
+            Some(rule) => Some(format!("{}: {}", rule.id, rule.words)),
+            None => Some("no rule admits it".to_owned()),
+        }
     }
 
     /// The fields that this hub's detectors would mark more strictly.
@@ -187,10 +207,12 @@ impl<'a> ImportFilter<'a> {
         if examined.units == object.units {
             return Ok(FieldPathSet::default());
         }
+
         let found = self.tightened(object, &examined)?;
         if found.paths.is_empty() {
             return Ok(found);
         }
+
         format.restrict_dependents(&mut examined).map_err(forbidden)?;
         self.tightened(object, &examined)
     }
@@ -202,9 +224,11 @@ impl<'a> ImportFilter<'a> {
         for unit in object.units.iter() {
             stated.extend(unit.attributes.iter().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
         }
+
         let role = Some(IdentifierRole::Unknown);
         let guess = HandlingRules { identifier_role: role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
         let guess = Marking::stated(guess).map_err(unusable)?;
+
         for unit in examined.units.iter() {
             // Across an air gap, ignore an `Unknown` role: our organisation has reviewed it, even if the object does not say so.
             let is_kept = |stated: &Marking| {
@@ -222,38 +246,43 @@ impl<'a> ImportFilter<'a> {
         whole: ForeignView,
         object: &CtiObject,
         admitted: &[bool],
-        found: &FieldPathSet,
+        detected: &FieldPathSet,
     ) -> Result<ForeignView, ImportRejection> {
-        let stays = |number: usize, unit: &Unit| {
+        let keeps_unit = |number: usize, unit: &Unit| {
             admitted.get(number) == Some(&true)
-                && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !found.has(field)))
+                && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !detected.has(field)))
         };
-        let mut gone = BTreeSet::new();
+
+        // Find the elements that go, because fields of other units may be nested in them.
+        let mut removed_elements = BTreeSet::new();
         for (number, unit) in object.units.iter().enumerate() {
-            if matches!(unit.kind, UnitKind::Attribute | UnitKind::Object) && !stays(number, &unit) {
-                gone.extend(unit.uuid.map(|uuid| uuid.0));
+            if matches!(unit.kind, UnitKind::Attribute | UnitKind::Object) && !keeps_unit(number, &unit) {
+                removed_elements.extend(unit.uuid.map(|uuid| uuid.0));
             }
         }
-        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if gone.contains(uuid));
+
+        let is_removed = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if removed_elements.contains(uuid));
         let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
-            None => stays(number, unit),
-            Some(field) => !found.has(field) && !field.path.iter().any(is_gone),
+            None => keeps_unit(number, unit),
+            Some(field) => !detected.has(field) && !field.path.iter().any(is_removed),
         };
-        let cut = match whole.cut(&keep).map_err(|_| forbidden("no content remains after filtering"))? {
-            Cow::Owned(payload) => Some(payload),
-            Cow::Borrowed(_) => None,
+        let redacted = match whole.cut(&keep).map_err(|_| forbidden("no content remains after filtering"))? {
+            Cow::Owned(payload) => ForeignView::read(self.service, whole.view.share(), payload).map_err(unusable)?,
+            // Nothing was removed, so the view need not be verified again.
+            Cow::Borrowed(_) => whole,
         };
-        let rest = match cut {
-            Some(payload) => ForeignView::read(self.service, whole.view.share(), payload).map_err(unusable)?,
-            None => whole,
-        };
-        let rest = rest.without_erased_values(self.service).map_err(unusable)?;
-        // Recompute the share's marking. Lists and retention use it, and it must not reveal a removed unit.
-        let strictest = rest.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
-        let share = rest.share(strictest.ok_or_else(|| forbidden("no content remains after filtering"))?);
-        match share == *rest.view.share() {
-            true => Ok(rest),
-            false => ForeignView::read(self.service, &share, rest.payload).map_err(unusable),
+
+        let accepted = redacted.without_erased_values(self.service).map_err(unusable)?;
+        self.recompute_marking(accepted)
+    }
+
+    /// Gives a view's share the marking of the remaining units. Lists and retention use it, and it must not reveal a removed unit.
+    fn recompute_marking(&self, foreign: ForeignView) -> Result<ForeignView, ImportRejection> {
+        let strictest = foreign.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
+        let share = foreign.share(strictest.ok_or_else(|| forbidden("no content remains after filtering"))?);
+        if share == *foreign.view.share() {
+            return Ok(foreign);
         }
+        ForeignView::read(self.service, &share, foreign.payload).map_err(unusable)
     }
 }

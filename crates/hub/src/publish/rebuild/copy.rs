@@ -108,7 +108,9 @@ fn duplicate(service: &Publisher, source: &ObjectRecord, target: &ObjectRef) -> 
     service.store.receive(vec![leaf])
 }
 
+/// Stores a record without content for a version that the log names, but that has not come back after a restore.
 fn record_loss(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+    // Take its format from one of its views, or else from another version.
     let format = match release.shares.first() {
         Some(share) => share.media_type.clone(),
         None => match own_versions(&service.catalog, &release.object.uuid)?.pop() {

@@ -40,19 +40,20 @@ impl PublishLeaf {
 
         let mut leaves = Vec::new();
         for (index, opening) in service.store.logs.openings(log, LeafIndex(first), count)? {
-            let at = |uuid, version| ObjectRef { uuid, version, log: *log, index };
+            let reference = |uuid, version| ObjectRef { uuid, version, log: *log, index };
             if index.0 >= range.end {
                 break;
             }
 
             if let Ok(release) = ReleaseShare::decode(&opening.share) {
+                // Each view adds at most two leaves after the RELEASE: its own, and a key grant.
                 if index.0 + 2 * u64::from(release.views) >= range.start {
-                    leaves.push(Self::Release(at(release.uuid, release.version)));
+                    leaves.push(Self::Release(reference(release.uuid, release.version)));
                 }
             } else if range.contains(&index.0)
                 && let Ok(view) = PublishShare::from_bytes(&opening.share)
             {
-                leaves.push(Self::View(at(view.uuid, view.version)));
+                leaves.push(Self::View(reference(view.uuid, view.version)));
             }
         }
         Ok(leaves)

@@ -23,7 +23,7 @@ pub(crate) struct PropagationState {
     pub(crate) id_sets: IdCache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
     pub(crate) progress: Mutex<progress::PropagationProgress>,
-    /// Documents whose markings are being propagated. Lock this before `marking`.
+    /// Documents whose markings are being propagated. Lock this before `marking_locks`.
     pub(crate) spreading: ObjectLocks,
     /// Documents that are being marked again.
     pub(crate) marking: ObjectLocks,

@@ -28,6 +28,36 @@ pub(crate) enum ChangedDocument<'a> {
     Planned(ObjectUuid, &'a Arc<OpenedStixDocument>),
 }
 
+impl ChangedDocument<'_> {
+    fn uuid(self) -> ObjectUuid {
+        match self {
+            Self::Stored(record) => record.object.uuid,
+            Self::Planned(uuid, _) => uuid,
+        }
+    }
+
+    /// A planned document counts as later than every stored version.
+    fn version(self) -> ObjectVersion {
+        match self {
+            Self::Stored(record) => record.object.version,
+            Self::Planned(..) => ObjectVersion(u64::MAX),
+        }
+    }
+
+    fn open(self, service: &Publisher) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
+        match self {
+            Self::Stored(record) => open(service, record),
+            Self::Planned(_, content) => Ok(Some(content.clone())),
+        }
+    }
+
+    fn take_indexed_graph(self, service: &Publisher) -> Result<Option<Graph>, StoreError> {
+        let Self::Stored(record) = self else { return Ok(None) };
+        let Some(graph) = service.catalog.take_graph(record) else { return Ok(None) };
+        with_label(service, record, graph).map(Some)
+    }
+}
+
 /// The live local documents whose markings or values a version may change, except those for which `is_done` returns true.
 pub(crate) fn of(
     service: &Publisher,
@@ -35,64 +65,99 @@ pub(crate) fn of(
     is_done: impl Fn(&ObjectUuid) -> bool,
 ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let mut lookup = StixLookup::new(service)?;
-    let (uuid, version, indexed) = match changed {
-        ChangedDocument::Stored(record) => {
-            let graph = service.catalog.take_graph(record).map(|graph| with_label(service, record, graph));
-            (record.object.uuid, record.object.version, graph.transpose()?)
+
+    // Avoid opening a stored document if the catalog still has its graph from indexing it.
+    let indexed_graph = changed.take_indexed_graph(service)?;
+    let opened = if indexed_graph.is_none() { changed.open(service)? } else { None };
+    let graph = match (&indexed_graph, &opened) {
+        (Some(graph), _) => graph,
+        (None, Some(content)) => &content.graph,
+        (None, None) => return Ok(BTreeSet::new()),
+    };
+
+    // Only objects that are new or marked anew can change other documents.
+    let (owner, since) = lookup.standing(&changed.uuid())?;
+    let comparisons = known_objects(&mut lookup, changed, graph, owner, since)?;
+    let sources = collect_sources(graph, &comparisons);
+
+    // The index gives candidates. Each must be opened to see whether it really may change.
+    let mut candidates = find_candidates(&mut lookup, changed, graph, owner, &sources)?;
+    candidates.retain(|document, _| !is_done(document));
+
+    let mut affected = BTreeSet::new();
+    for (holder, links) in candidates.into_values() {
+        let Some(candidate) = lookup.open(&holder)? else { continue };
+        if links.iter().any(|link| may_change_through_link(&sources, *link, &candidate.graph)) {
+            affected.insert(holder.uuid);
         }
-        ChangedDocument::Planned(uuid, _) => (uuid, ObjectVersion(u64::MAX), None),
-    };
-    let content = || match changed {
-        ChangedDocument::Stored(record) => open(service, record),
-        ChangedDocument::Planned(_, content) => Ok(Some(content.clone())),
-    };
-    let opened = if indexed.is_none() { content()? } else { None };
-    let Some(new) = indexed.as_ref().or(opened.as_ref().map(|content| &content.graph)) else {
-        return Ok(BTreeSet::new());
-    };
-    let (owner, since) = lookup.standing(&uuid)?;
-    let known = known_objects(&mut lookup, (uuid, version), new, (owner, since))?;
-    let mut sources = BTreeMap::<Link, Vec<&Node>>::new();
-    for (node, known) in new.nodes().zip(&known).filter(|(_, known)| known.must_propagate()) {
-        for link in node.dependents(known.has_same_marking == Some(true)) {
+    }
+    Ok(affected)
+}
+
+/// The changed objects of a document, under each link by which other documents may depend on them.
+type SourcesByLink<'g> = BTreeMap<Link, Vec<&'g Node>>;
+
+fn collect_sources<'g>(graph: &'g Graph, comparisons: &[EarlierCopyComparison]) -> SourcesByLink<'g> {
+    let mut sources = SourcesByLink::new();
+    for (node, comparison) in graph.nodes().zip(comparisons) {
+        if !comparison.must_propagate() {
+            continue;
+        }
+        for link in node.dependents(comparison.has_same_marking == Some(true)) {
             sources.entry(link).or_default().push(node);
         }
     }
-    let content = LazyCell::new(|| content().ok().flatten());
-    // A later indicator may revoke an earlier one, however the two are marked.
-    let is_local = |id: &ObjectUuid| {
-        new.versions(id).next().is_some_and(|node| !node.is_indicator())
+    sources
+}
+
+/// Searches the index for documents that are linked to the changed objects, and that their `owner` may influence.
+fn find_candidates(
+    lookup: &mut StixLookup<'_>,
+    changed: ChangedDocument<'_>,
+    graph: &Graph,
+    owner: Owner,
+    sources: &SourcesByLink<'_>,
+) -> Result<LinkedDocuments, StoreError> {
+    let service = lookup.service;
+    let content = LazyCell::new(|| changed.open(service).ok().flatten());
+
+    // Whether an object's marking applies only to this copy. Indicators never count: a later one may revoke an earlier one.
+    let is_marked_locally = |id: &ObjectUuid| {
+        graph.versions(id).next().is_some_and(|node| !node.is_indicator())
             && (*content).as_ref().is_some_and(|content| content.graph.marks_locally(id, &content.units))
     };
-    let mut found = LinkedDocuments::new();
+
+    let links = BTreeSet::from_iter(sources.keys().copied());
+    let mut candidates = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
-    lookup.each_holder(&BTreeSet::from_iter(sources.keys().copied()), &uuid, |link, holder| {
-        if is_local(&link.id) && holder.has(service, IdSet::Independent, &link.id) {
+    lookup.each_holder(&links, &changed.uuid(), |link, holder| {
+        if is_marked_locally(&link.id) && holder.has(service, IdSet::Independent, &link.id) {
             return VisitControl::Next;
         }
-        let nodes = sources.get(&link).map_or(&[][..], Vec::as_slice);
+
+        let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
         let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
+        let count = counts.entry(link).or_default();
+
         // Whether another owner's document inherits the change is decided when it is re-marked.
         if owner.may_change(holder.owner) || (is_own_id && !matches!(holder.owner, Owner::Hub(_))) {
-            note(&mut found, link, holder);
-            *counts.entry(link).or_default() +=
-                usize::from(!is_own_id && !nodes.iter().any(|node| node.may_restrict(link)));
+            note(&mut candidates, link, holder);
+
+            // A restriction must reach every document, so only mere references count towards the limit.
+            if !is_own_id && !nodes.iter().any(|node| node.may_restrict(link)) {
+                *count += 1;
+            }
         }
-        let has_enough = counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX);
-        if has_enough { VisitControl::Stop } else { VisitControl::Next }
+
+        if *count >= NAMED_COPIES_MAX { VisitControl::Stop } else { VisitControl::Next }
     })?;
-    let mut affected = BTreeSet::new();
-    found.retain(|document, _| !is_done(document));
-    for (holder, links) in found.into_values() {
-        let Some(old) = lookup.open(&holder)? else { continue };
-        let may_change = |link: &Link| {
-            let nodes = sources.get(link).map_or(&[][..], Vec::as_slice);
-            (nodes.len() > PAIRED_MAX && old.graph.linked(*link).nth(PAIRED_MAX).is_some())
-                || old.graph.linked(*link).any(|other| nodes.iter().any(|node| node.may_change(other)))
-        };
-        affected.extend(links.iter().any(may_change).then_some(holder.uuid));
-    }
-    Ok(affected)
+    Ok(candidates)
+}
+
+fn may_change_through_link(sources: &SourcesByLink<'_>, link: Link, candidate: &Graph) -> bool {
+    let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
+    let has_too_many_pairs = nodes.len() > PAIRED_MAX && candidate.linked(link).nth(PAIRED_MAX).is_some();
+    has_too_many_pairs || candidate.linked(link).any(|other| nodes.iter().any(|node| node.may_change(other)))
 }
 
 /// Documents with the links that they were found by.
@@ -118,42 +183,72 @@ impl EarlierCopyComparison {
     }
 }
 
+/// Where an earlier copy of a STIX object was found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CopyLocation {
+    PreviousVersion,
+    OtherDocument,
+}
+
+/// Updates the comparisons of `nodes`, each given with its position, with their copies in an earlier document.
+fn compare_nodes(
+    comparisons: &mut [EarlierCopyComparison],
+    nodes: &[(usize, &Node)],
+    earlier: &Graph,
+    location: CopyLocation,
+) {
+    for (position, node) in nodes {
+        let Some(comparison) = comparisons.get_mut(*position) else { continue };
+        if earlier.versions(&node.uuid).nth(PAIRED_MAX).is_some() {
+            comparison.has_same_marking = Some(false);
+            continue;
+        }
+
+        for copy in earlier.versions(&node.uuid) {
+            comparison.is_copy |= node.is_copy_of(copy);
+            if location == CopyLocation::PreviousVersion && !node.is_definition() {
+                comparison.is_marked_anew |= !node.has_marking_of(copy);
+            }
+            if comparison.has_same_marking != Some(false) {
+                comparison.has_same_marking = Some(node.has_marking_of(copy));
+            }
+        }
+    }
+}
+
 /// Compares each node with earlier copies, so that one in every document (a producer's identity) does not trigger a scan of all.
 fn known_objects(
     lookup: &mut StixLookup<'_>,
-    (uuid, version): (ObjectUuid, ObjectVersion),
-    new: &Graph,
-    (owner, since): (Owner, FirstStoredAt),
+    changed: ChangedDocument<'_>,
+    graph: &Graph,
+    owner: Owner,
+    since: FirstStoredAt,
 ) -> Result<Vec<EarlierCopyComparison>, StoreError> {
-    let service = lookup.service;
-    let mut by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
-    new.nodes().enumerate().for_each(|(at, node)| by_id.entry(node.uuid).or_default().push((at, node)));
-    let mut known = vec![EarlierCopyComparison::default(); new.nodes().count()];
-    let compare =
-        |known: &mut [EarlierCopyComparison], old: &OpenedStixDocument, id: &ObjectUuid, is_previous: bool| {
-            for (at, node) in by_id.get(id).into_iter().flatten() {
-                let Some(known) = known.get_mut(*at) else { continue };
-                if old.graph.versions(id).nth(PAIRED_MAX).is_some() {
-                    known.has_same_marking = Some(false);
-                    continue;
-                }
-                for copy in old.graph.versions(id) {
-                    known.is_copy |= node.is_copy_of(copy);
-                    known.is_marked_anew |= is_previous && !node.is_definition() && !node.has_marking_of(copy);
-                    known.has_same_marking = Some(known.has_same_marking != Some(false) && node.has_marking_of(copy));
-                }
-            }
-        };
-    let earlier = service.catalog.versions(&uuid)?.into_iter().rfind(|it| it.object.version < version);
-    if let Some(previous) = earlier.filter(is_own_stix).map_or(Ok(None), |earlier| open(service, &earlier))? {
-        by_id.keys().for_each(|id| compare(&mut known, &previous, id, true));
+    let mut comparisons = vec![EarlierCopyComparison::default(); graph.nodes().count()];
+    let mut nodes_by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
+    for (position, node) in graph.nodes().enumerate() {
+        nodes_by_id.entry(node.uuid).or_default().push((position, node));
     }
+
+    // First compare with the document's own previous version.
+    let versions = lookup.service.catalog.versions(&changed.uuid())?;
+    if let Some(record) = versions.into_iter().rfind(|record| record.object.version < changed.version())
+        && is_own_stix(&record)
+        && let Some(previous) = open(lookup.service, &record)?
+    {
+        for nodes in nodes_by_id.values() {
+            compare_nodes(&mut comparisons, nodes, &previous.graph, CopyLocation::PreviousVersion);
+        }
+    }
+
+    // An object that is unchanged since the previous version is not propagated, whatever its other copies say.
+    let changed_nodes = graph.nodes().zip(&comparisons).filter(|(_, comparison)| comparison.must_propagate());
+    let links = BTreeSet::from_iter(changed_nodes.flat_map(|(node, _)| Link::to_versions(node.uuid)));
+
+    // Compare the others with a few older documents of the same owner.
     let mut found = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
-    // An object that is unchanged since the previous version is not propagated, whatever its other copies say.
-    let changed = new.nodes().zip(&known).filter(|(_, known)| known.must_propagate());
-    let links = BTreeSet::from_iter(changed.flat_map(|(node, _)| Link::to_versions(node.uuid)));
-    lookup.each_holder(&links, &uuid, |link, holder| {
+    lookup.each_holder(&links, &changed.uuid(), |link, holder| {
         let count = counts.entry(link).or_default();
         if holder.owner == owner && holder.since < since {
             note(&mut found, link, holder);
@@ -161,9 +256,12 @@ fn known_objects(
         }
         if *count >= COMPARED_MAX { VisitControl::Stop } else { VisitControl::Next }
     })?;
+
     for (holder, links) in found.into_values() {
-        let Some(old) = lookup.open(&holder)? else { continue };
-        links.iter().for_each(|link| compare(&mut known, &old, &link.id, false));
+        let Some(older) = lookup.open(&holder)? else { continue };
+        for nodes in links.iter().filter_map(|link| nodes_by_id.get(&link.id)) {
+            compare_nodes(&mut comparisons, nodes, &older.graph, CopyLocation::OtherDocument);
+        }
     }
-    Ok(known)
+    Ok(comparisons)
 }

@@ -11,10 +11,11 @@ use cresset_interop::stix::graph::{Graph, Link, LinkVariant, MarkingContext, Nod
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::cache::IdSet;
+use super::cache::{IdSet, OpenedStixDocument};
 use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
+use crate::publish::Publisher;
 
 /// Maximum documents opened for copies of one id, per class and variant.
 const COPIES_MAX: usize = 4;
@@ -67,6 +68,8 @@ pub(super) fn context<'g>(
     if is_reassessed {
         context.reassess();
     }
+
+    // A document that is marked again keeps the restrictions of its stored version.
     if cause.is_some()
         && let Some(record) = service.catalog.current(&uuid)?.live()
         && let Some(previous) = open(service, &record)?
@@ -76,84 +79,140 @@ pub(super) fn context<'g>(
             context.add(node, &previous.units, StoredObjectTrust::Previous);
         }
     }
+
     let (owner, since) = lookup.standing(&uuid)?;
-    let cause = cause.filter(|cause| *cause != uuid).map_or(Ok(None), |cause| lookup.holder(&cause))?;
+    let cause = match cause {
+        Some(cause) if cause != uuid => lookup.holder(&cause)?,
+        _ => None,
+    };
     let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
-    let mut gathering =
+    let mut collector =
         ContextCollector { lookup, uuid, graph, owner, since, cause, is_reassessed, context, definitions };
 
-    let links = graph.dependencies();
-    let mut found = DependencyDocuments::new();
-    gathering.find(&links, &mut found)?;
-    // Also load the other versions of each object found, since a newer one may have different markings.
-    let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
-    let others: BTreeSet<Link> =
-        versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
-    gathering.find(&others, &mut found)?;
-    gathering.observe(&found)?;
-    gathering.add(found)?;
+    collector.add_dependencies()?;
+    collector.add_definitions()?;
+    Ok(collector.context)
+}
 
-    let mut found = DependencyDocuments::new();
-    let links = BTreeSet::from_iter(gathering.definitions.iter().copied().flat_map(Link::to_versions));
-    gathering.find(&links, &mut found)?;
-    gathering.add(found)?;
-    for definition in &gathering.definitions {
-        if let Some(tlp) = rows::answer(&service.store, definition)? {
-            gathering.context.add_answer(definition, tlp);
-        }
+/// Selects, within the limits, which of the documents that the index offers are read.
+struct DocumentSelector<'a> {
+    service: &'a Publisher,
+    /// The document that is being marked.
+    graph: &'a Graph,
+    owner: Owner,
+    is_reassessed: bool,
+    selected: &'a mut DependencyDocuments,
+}
+
+impl DocumentSelector<'_> {
+    fn select(&mut self, link: Link, holder: &Rc<StixDocumentHandle>) {
+        let (_, links) = self.selected.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new()));
+        links.insert(link);
     }
-    Ok(gathering.context)
+
+    /// Selects a document that has `link`, unless enough of its kind were found. Returns whether to go on searching.
+    fn select_within_limit(
+        &mut self,
+        counts: &mut VisitCounts,
+        link: Link,
+        holder: &Rc<StixDocumentHandle>,
+    ) -> VisitControl {
+        let is_in_set = |set| self.graph.may_be_tightened_by(link) && holder.has(self.service, set, &link.id);
+
+        // This copy only inherited its restriction. Exempt it from the limit, or it could displace the restriction's source.
+        if is_to_version(&link)
+            && (self.is_reassessed || self.graph.independent_ids().contains(&link.id))
+            && is_in_set(IdSet::Raised)
+        {
+            self.select(link, holder);
+            return VisitControl::Next;
+        }
+
+        // Each kind has its own count, so that other owners' copies cannot crowd out the trusted ones.
+        let is_trusted = holder.owner.may_change(self.owner);
+        let is_local = is_in_set(IdSet::Local);
+        let count = match (is_trusted, is_local) {
+            (true, false) => &mut counts.trusted,
+            (false, false) => &mut counts.foreign,
+            (true, true) => &mut counts.trusted_local,
+            (false, true) => &mut counts.foreign_local,
+        };
+        *count += 1;
+
+        let limit = documents_max(&link);
+        if *count <= limit {
+            self.select(link, holder);
+        }
+
+        let has_enough = *count >= limit && !is_local && (is_trusted || link.relation == Relation::Received);
+        if has_enough { VisitControl::Stop } else { VisitControl::Next }
+    }
 }
 
 impl ContextCollector<'_, '_, '_> {
-    fn find(&mut self, links: &BTreeSet<Link>, found: &mut DependencyDocuments) -> Result<(), StoreError> {
-        let mut note = |link: Link, holder: &Rc<StixDocumentHandle>| {
-            found.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new())).1.insert(link);
-        };
+    /// Adds the stored objects that the document depends on.
+    fn add_dependencies(&mut self) -> Result<(), StoreError> {
+        let links = self.graph.dependencies();
+        let mut found = DependencyDocuments::new();
+        self.find_documents(&links, &mut found)?;
+
+        // Also load the other versions of each object found, since a newer one may have different markings.
+        let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
+        let others =
+            versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
+        self.find_documents(&others, &mut found)?;
+
+        self.observe(&found)?;
+        self.add(found)
+    }
+
+    /// Adds the marking definitions that the document and its context refer to, and the reviewers' answers about them.
+    fn add_definitions(&mut self) -> Result<(), StoreError> {
+        let links = BTreeSet::from_iter(self.definitions.iter().copied().flat_map(Link::to_versions));
+        let mut found = DependencyDocuments::new();
+        self.find_documents(&links, &mut found)?;
+        self.add(found)?;
+
+        for definition in &self.definitions {
+            if let Some(tlp) = rows::answer(&self.lookup.service.store, definition)? {
+                self.context.add_answer(definition, tlp);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds to `found` a limited number of the other documents that have each link.
+    fn find_documents(&mut self, links: &BTreeSet<Link>, found: &mut DependencyDocuments) -> Result<(), StoreError> {
         let Self { owner, graph, is_reassessed, .. } = *self;
-        let service = self.lookup.service;
-        let mut visit = |counts: &mut VisitCounts, link: Link, holder: &Rc<StixDocumentHandle>| {
-            let is_trusted = holder.owner.may_change(owner);
-            let most = documents_max(&link);
-            let is_in = |set| graph.may_be_tightened_by(link) && holder.has(service, set, &link.id);
-            // This copy only inherited its restriction. Exempt it from the limit, or it could displace the restriction's source.
-            if is_to_version(&link)
-                && (is_reassessed || graph.independent_ids().contains(&link.id))
-                && is_in(IdSet::Raised)
-            {
-                note(link, holder);
-                return VisitControl::Next;
-            }
-            let is_local = is_in(IdSet::Local);
-            let count = match (is_trusted, is_local) {
-                (true, false) => &mut counts.trusted,
-                (false, false) => &mut counts.foreign,
-                (true, true) => &mut counts.trusted_local,
-                (false, true) => &mut counts.foreign_local,
-            };
-            *count += 1;
-            if *count <= most {
-                note(link, holder);
-            }
-            let has_enough = *count >= most && !is_local && (is_trusted || link.relation == Relation::Received);
-            if has_enough { VisitControl::Stop } else { VisitControl::Next }
-        };
-        let mut by_link = BTreeMap::<Link, VisitCounts>::new();
-        self.lookup
-            .each_holder(links, &self.uuid, |link, holder| visit(by_link.entry(link).or_default(), link, holder))?;
+        let mut selector =
+            DocumentSelector { service: self.lookup.service, graph, owner, is_reassessed, selected: found };
+
+        let mut counts_by_link = BTreeMap::<Link, VisitCounts>::new();
+        self.lookup.each_holder(links, &self.uuid, |link, holder| {
+            selector.select_within_limit(counts_by_link.entry(link).or_default(), link, holder)
+        })?;
+
         // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
-        by_link.retain(|link, counts| link.has_variants() && counts.greatest() >= documents_max(link));
-        for link in by_link.into_keys() {
-            let mut by_variant = HashMap::<usize, VisitCounts>::new();
+        for (link, counts) in counts_by_link {
+            if !link.has_variants() || counts.greatest() < documents_max(&link) {
+                continue;
+            }
+
+            let mut counts_by_variant = HashMap::<usize, VisitCounts>::new();
             self.lookup.each_holder_by_variant(link, &self.uuid, |variant, holder| {
-                visit(by_variant.entry(variant).or_default(), link, holder)
+                selector.select_within_limit(counts_by_variant.entry(variant).or_default(), link, holder)
             })?;
         }
+
+        // The document that triggered the re-marking is included regardless of the limits.
         if let Some(cause) = &self.cause
             && let Some(content) = self.lookup.open(cause)?
         {
-            let shared = links.iter().filter(|link| content.graph.linked(**link).next().is_some());
-            shared.for_each(|link| note(*link, cause));
+            for &link in links {
+                if content.graph.linked(link).next().is_some() {
+                    selector.select(link, cause);
+                }
+            }
         }
         Ok(())
     }
@@ -172,49 +231,77 @@ impl ContextCollector<'_, '_, '_> {
 
     /// Adds the objects of the found documents to the context, opening each document once.
     fn add(&mut self, found: DependencyDocuments) -> Result<(), StoreError> {
-        let mut firsts = HashMap::<ObjectUuid, (FirstStoredAt, Owner)>::new();
+        // Who published each id first, and when.
+        let this_document = (self.since, self.owner);
+        let mut first_publishers = HashMap::<ObjectUuid, (FirstStoredAt, Owner)>::new();
         for (holder, links) in found.values() {
             for link in links.iter().filter(|link| is_to_version(link)) {
-                let first = firsts.entry(link.id).or_insert((self.since, self.owner));
+                let first = first_publishers.entry(link.id).or_insert(this_document);
                 *first = (holder.since, holder.owner).min(*first);
             }
         }
+
         for (holder, mut links) in found.into_values() {
-            let is_trusted = holder.owner.may_change(self.owner);
-            links.retain(|link| {
-                let (since, owner) = firsts.get(&link.id).copied().unwrap_or((self.since, self.owner));
-                let is_shared = self.graph.versions(&link.id).any(Node::is_shared);
-                is_trusted
-                    || (!is_shared && if is_to_version(link) { holder.owner == owner } else { holder.since <= since })
-            });
-            let Some(content) = (if links.is_empty() { None } else { self.lookup.open(&holder)? }) else { continue };
-            let mut seen = BTreeSet::new();
-            // A STIX report is linked to every object that it lists, so it may be found many times. Add it once.
-            let mut added = HashSet::new();
-            for link in links.into_iter().filter(|link| !is_to_version(link) || seen.insert(link.id)) {
-                let mut counts = HashMap::<LinkVariant, usize>::new();
-                let is_taken = |node: &&Node| {
-                    let count = counts.entry(node.variant(link)).or_default();
-                    *count += 1;
-                    is_to_version(&link) || *count <= NAMERS_MAX
-                };
-                for node in content.graph.linked(link).filter(is_taken) {
-                    if !added.insert((std::ptr::from_ref(node), is_to_version(&link))) {
-                        continue;
+            // Another owner counts only through an id that it published first, or a reference that predates the object.
+            if !holder.owner.may_change(self.owner) {
+                links.retain(|link| {
+                    // The id of an observable follows from its value, so nobody owns it.
+                    if self.graph.versions(&link.id).any(Node::is_shared) {
+                        return false;
                     }
-                    match is_trusted {
-                        true => self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Trusted),
-                        false if !is_to_version(&link) || node.is_definition() => {
-                            self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Foreign);
-                        }
-                        false if node.is_shared() => {}
-                        false => self.context.add_outline_from(&content.graph, node, &content.units),
-                    }
-                    self.definitions.extend(&node.definitions);
-                }
+                    let (since, owner) = first_publishers.get(&link.id).copied().unwrap_or(this_document);
+                    if is_to_version(link) { holder.owner == owner } else { holder.since <= since }
+                });
+            }
+
+            if !links.is_empty()
+                && let Some(content) = self.lookup.open(&holder)?
+            {
+                self.add_linked_objects(&content, holder.owner, links);
             }
         }
         Ok(())
+    }
+
+    /// Adds those objects of one stored document to the context that match `links`.
+    fn add_linked_objects(&mut self, content: &OpenedStixDocument, owner: Owner, links: BTreeSet<Link>) {
+        let mut seen_ids = BTreeSet::new();
+        let mut added_nodes = HashSet::new();
+
+        for link in links {
+            // All links to the versions of one id give the same objects.
+            let is_version = is_to_version(&link);
+            if is_version && !seen_ids.insert(link.id) {
+                continue;
+            }
+
+            let mut counts = HashMap::<LinkVariant, usize>::new();
+            for node in content.graph.linked(link) {
+                // Take every version of an object, but only a limited number of the objects that refer to it.
+                let count = counts.entry(node.variant(link)).or_default();
+                *count += 1;
+                if !is_version && *count > NAMERS_MAX {
+                    continue;
+                }
+
+                // A STIX report is linked to every object that it lists, so it may be found many times. Add it once.
+                if added_nodes.insert((std::ptr::from_ref(node), is_version)) {
+                    self.add_object(content, owner, link, node);
+                }
+            }
+        }
+    }
+
+    /// Adds a stored object to the context, with as much influence as its `owner` has.
+    fn add_object(&mut self, content: &OpenedStixDocument, owner: Owner, link: Link, node: &Node) {
+        if owner.may_change(self.owner) {
+            self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Trusted);
+        } else if !is_to_version(&link) || node.is_definition() {
+            self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Foreign);
+        } else if !node.is_shared() {
+            self.context.add_outline_from(&content.graph, node, &content.units);
+        }
+        self.definitions.extend(&node.definitions);
     }
 }
 

@@ -16,26 +16,33 @@ pub(in crate::publish) fn separate_reused_ids(
     native: Vec<u8>,
     secret: &[u8; 32],
 ) -> Result<Vec<u8>, PublishError> {
-    let mut contents = HashMap::new();
+    let mut first_contents = HashMap::new();
     let mut uuids = Vec::new();
     let mut has_changed = false;
+
     for BundleIdentity { uuid, content } in graph::identities(&native).map_err(PublishError::Parse)? {
-        if !contents.contains_key(&uuid)
-            && let Some(record) = service.catalog.current(&uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE)
+        // A UUID belongs to the stored bundle, or else to the first bundle of this request that uses it.
+        if !first_contents.contains_key(&uuid)
+            && let Some(record) =
+                service.catalog.current(&uuid)?.live().filter(|record| record.format == STIX_MEDIA_TYPE)
             && let Some(stored) = open(service, &record)?
         {
-            contents.insert(uuid, stored.graph.content_ids());
+            first_contents.insert(uuid, stored.graph.content_ids());
         }
-        if is_version_of(&content, contents.entry(uuid).or_insert_with(|| content.clone())) {
+        let first_content = first_contents.entry(uuid).or_insert_with(|| content.clone());
+        if is_version_of(&content, first_content) {
             uuids.push(uuid);
             continue;
         }
+
+        // Derive the new UUID from the content, so that the same bundle always gets the same one.
         let ids: Vec<u8> = content.iter().flat_map(|id| id.0).collect();
         let digest = domain::NATIVE.digest(&[b"reused bundle id", secret, &uuid.0, &ids]);
         let bytes = digest.first_chunk().copied().unwrap_or_default();
         uuids.push(ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()));
         has_changed = true;
     }
+
     if has_changed { graph::renamed(&native, &uuids).map_err(PublishError::Parse) } else { Ok(native) }
 }
 

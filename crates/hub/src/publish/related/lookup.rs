@@ -30,6 +30,7 @@ pub(crate) struct StixDocumentHandle {
 impl StixDocumentHandle {
     /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
     pub(crate) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
+        // A document of the current request is open already.
         let record = match (&self.source, set) {
             (StixDocumentSource::Stored(record), _) => record,
             (StixDocumentSource::Request(content), IdSet::Independent) => {
@@ -42,7 +43,9 @@ impl StixDocumentHandle {
                 return content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units));
             }
         };
-        let read = || {
+
+        // The sets of a stored document are cached, so that it need not be opened for each id.
+        let load_ids = || {
             let content = open(service, record).ok()??;
             Some(Arc::new(match set {
                 IdSet::Independent => content.graph.independent_ids().clone(),
@@ -50,7 +53,8 @@ impl StixDocumentHandle {
                 IdSet::Raised => content.graph.raised_ids(&content.units),
             }))
         };
-        service.related.id_sets.0.optionally_get_with((record.object, set), read).is_some_and(|ids| ids.contains(id))
+        let ids = service.related.id_sets.0.optionally_get_with((record.object, set), load_ids);
+        ids.is_some_and(|ids| ids.contains(id))
     }
 }
 
@@ -69,8 +73,9 @@ pub(crate) struct StixLookup<'s> {
     /// The links of the request's own documents.
     unstored: HashMap<Link, SharedDocumentIds>,
     unstored_variants: HashMap<Link, BTreeMap<LinkVariant, SharedDocumentIds>>,
-    /// Negative cache: a document, and the ids that no other stored document links to.
-    unlinked: (Option<ObjectUuid>, HashSet<ObjectUuid>),
+    /// Negative cache: the ids that no stored document links to, apart from `unlinked_except`.
+    unlinked_ids: HashSet<ObjectUuid>,
+    unlinked_except: Option<ObjectUuid>,
 }
 
 pub(crate) enum VisitControl {
@@ -82,8 +87,14 @@ pub(crate) enum VisitControl {
 impl<'s> StixLookup<'s> {
     pub(crate) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
         service.catalog.link_earlier_documents(service.log.now())?;
-        let (holders, unstored, unstored_variants, unlinked) = Default::default();
-        Ok(Self { service, holders, unstored, unstored_variants, unlinked })
+        Ok(Self {
+            service,
+            holders: HashMap::new(),
+            unstored: HashMap::new(),
+            unstored_variants: HashMap::new(),
+            unlinked_ids: HashSet::new(),
+            unlinked_except: None,
+        })
     }
 
     /// Treats a stored document as absent.
@@ -124,8 +135,13 @@ impl<'s> StixLookup<'s> {
         if let Some(known) = self.holders.get(uuid) {
             return Ok(known.clone());
         }
-        let record = self.service.catalog.current(uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE);
-        let holder = record.map(|it| self.new_handle(*uuid, StixDocumentSource::Stored(Box::new(it)))).transpose()?;
+
+        let holder = match self.service.catalog.current(uuid)?.live() {
+            Some(record) if record.format == STIX_MEDIA_TYPE => {
+                Some(self.new_handle(*uuid, StixDocumentSource::Stored(Box::new(record)))?)
+            }
+            _ => None,
+        };
         self.holders.insert(*uuid, holder.clone());
         Ok(holder)
     }
@@ -138,35 +154,64 @@ impl<'s> StixLookup<'s> {
         mut visit: impl FnMut(Link, &Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         let catalog = &self.service.catalog;
-        if self.unlinked.0.replace(*except) != Some(*except) {
-            self.unlinked.1.clear();
-        }
-        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
-        ids.dedup();
-        ids.retain(|id| !self.unlinked.1.contains(id));
-        let mut indexed = BTreeSet::new();
-        for (id, documents) in ids.iter().zip(catalog.linked_to_each(&ids)?) {
-            let mut is_indexed = documents.is_none();
-            for document in documents.iter().flatten().filter(|document| *document != except) {
-                is_indexed |= self.holder(document)?.is_some();
+        let indexed_ids = self.find_indexed_ids(links, except)?;
+        let indexed_links = Vec::from_iter(links.iter().copied().filter(|link| indexed_ids.contains(&link.id)));
+        let mut stored: HashMap<_, _> =
+            indexed_links.iter().copied().zip(catalog.linked_by_each(&indexed_links)?).collect();
+
+        // The request's own documents are not in the index, and may have any link.
+        let searched_links =
+            if self.unstored.is_empty() { indexed_links } else { Vec::from_iter(links.iter().copied()) };
+        for link in searched_links {
+            let unstored = self.unstored.get(&link).cloned().unwrap_or_default();
+            let unstored = unstored.iter().copied().map(Ok);
+            let visit_link = |holder: &Rc<StixDocumentHandle>| visit(link, holder);
+
+            match stored.remove(&link) {
+                None => self.visit_each(unstored, except, visit_link)?,
+                Some(Some(few)) => self.visit_each(unstored.chain(few.into_iter().map(Ok)), except, visit_link)?,
+                // There are too many to list, so scan them only as far as the visitor wants.
+                Some(None) => {
+                    let scan = catalog.linked_by(link)?.map(|record| Ok(record?.object.uuid));
+                    self.visit_each(unstored.chain(scan), except, visit_link)?;
+                }
             }
-            indexed.extend(is_indexed.then_some(*id));
-            self.unlinked.1.extend((!is_indexed).then_some(*id));
-        }
-        let wanted = Vec::from_iter(links.iter().copied().filter(|link| indexed.contains(&link.id)));
-        let mut stored: HashMap<_, _> = wanted.iter().copied().zip(catalog.linked_by_each(&wanted)?).collect();
-        for link in if self.unstored.is_empty() { wanted } else { Vec::from_iter(links.iter().copied()) } {
-            let (few, many) = match stored.remove(&link) {
-                Some(None) => (None, Some(catalog.linked_by(link)?)),
-                few => (few.flatten(), None),
-            };
-            let unstored = self.unstored.get(&link).cloned();
-            let many = many.into_iter().flatten().map(|record| record.map(|record| record.object.uuid));
-            let documents =
-                unstored.as_deref().into_iter().flatten().copied().chain(few.into_iter().flatten()).map(Ok).chain(many);
-            self.visit_each(documents, except, |holder| visit(link, holder))?;
         }
         Ok(())
+    }
+
+    /// The ids among `links` to which a live document other than `except` may be linked. Remembers those without one.
+    fn find_indexed_ids(
+        &mut self,
+        links: &BTreeSet<Link>,
+        except: &ObjectUuid,
+    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        if self.unlinked_except != Some(*except) {
+            self.unlinked_except = Some(*except);
+            self.unlinked_ids.clear();
+        }
+
+        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
+        ids.dedup();
+        ids.retain(|id| !self.unlinked_ids.contains(id));
+
+        let mut indexed_ids = BTreeSet::new();
+        for (id, documents) in ids.iter().zip(self.service.catalog.linked_to_each(&ids)?) {
+            // `None` means that there are too many documents to list.
+            let mut is_indexed = documents.is_none();
+            for document in documents.unwrap_or_default() {
+                if document != *except && self.holder(&document)?.is_some() {
+                    is_indexed = true;
+                }
+            }
+
+            if is_indexed {
+                indexed_ids.insert(*id);
+            } else {
+                self.unlinked_ids.insert(*id);
+            }
+        }
+        Ok(indexed_ids)
     }
 
     /// Like [`Self::each_holder`], per variant of a link that has several. `visit` also receives the variant's number.
@@ -178,15 +223,20 @@ impl<'s> StixLookup<'s> {
     ) -> Result<(), StoreError> {
         let service = self.service;
         let stored = service.catalog.variants_of(link)?;
-        let unstored = self.unstored_variants.get(&link).into_iter().flat_map(|variants| variants.values());
-        let unstored = Vec::from_iter(unstored.cloned());
+        let unstored = match self.unstored_variants.get(&link) {
+            Some(variants) => variants.values().cloned().collect(),
+            None => Vec::new(),
+        };
         if stored.len() + unstored.len() < 2 {
             return Ok(());
         }
+
         for (variant, term) in stored.iter().enumerate() {
             let documents = service.catalog.stix_with(*term)?.map(|record| record.map(|record| record.object.uuid));
             self.visit_each(documents, except, |holder| visit(variant, holder))?;
         }
+
+        // The variants in the request's own documents are numbered after the stored ones.
         for (variant, documents) in (stored.len()..).zip(unstored) {
             self.visit_each(documents.iter().copied().map(Ok), except, |holder| visit(variant, holder))?;
         }
@@ -226,6 +276,7 @@ pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<
     if let Some(content) = cache.get(&object) {
         return Ok(Some(content));
     }
+
     let Some(view) = service.catalog.open_if_readable(&object)? else { return Ok(None) };
     let graph = with_label(service, record, Graph::of(view.units()))?;
     let content = Arc::new(OpenedStixDocument { graph, units: view.units().clone() });

@@ -63,7 +63,10 @@ pub(super) fn without_inherited(
     let Some(record) = service.catalog.current(uuid)?.live().filter(lookup::is_own_stix) else { return Ok(None) };
     let Some(stored) = lookup::open(service, &record)? else { return Ok(None) };
     let ids = stored.graph.local_ids(&stored.units);
-    Ok((!ids.is_empty()).then(|| graph::without_inherited(rebuilt, |id| ids.contains(id)).ok()).flatten())
+    if ids.is_empty() {
+        return Ok(None);
+    }
+    Ok(graph::without_inherited(rebuilt, |id| ids.contains(id)).ok())
 }
 
 /// Parses and marks each document in the context of the request's other documents and the stored ones, except those in `without`.
@@ -78,49 +81,76 @@ pub(super) fn read(
     read_among(&mut lookup, engine, native)
 }
 
+/// Parses the STIX documents in `native`, and marks each in the context of the others and of those that `lookup`
+/// finds.
 pub(super) fn read_among(
     lookup: &mut StixLookup<'_>,
     engine: &Engine,
     native: &[u8],
 ) -> Result<Vec<ParsedObject>, PublishError> {
-    let service = lookup.service;
-    let alone = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
-    let has_several = alone.len() > 1;
+    let objects = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
+    let has_several = objects.len() > 1;
     let documents = if has_several { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
-    let add = |lookup: &mut StixLookup<'_>, document: &[u8], ParsedObject { object, .. }: &ParsedObject| {
-        let graph = Graph::of(&object.units).with_label_of(document);
-        lookup.add_unstored(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))
-    };
-    for (document, parsed) in documents.iter().zip(&alone).filter(|_| has_several) {
-        add(lookup, document, parsed)?;
-    }
-    let mut marked = Vec::with_capacity(alone.len());
-    for (document, parsed) in documents.into_iter().zip(alone) {
-        let graph = Graph::of(&parsed.object.units).with_label_of(document);
-        let cause = graph::restated_for(document);
-        let is_matchable = matchable::is_marked(&parsed.object);
-        let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
-        let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
-        for (mut parsed, answers) in RememberedAnswers::beside(&service.store, vec![parsed])? {
-            marks::apply_labels(engine, &StixFormat, &answers, &mut parsed)?;
-            context.examine(&mut parsed, |parsed| marks::apply_detectors(service, &StixFormat, &answers, parsed))?;
-            context.restrict_dependents(document, &mut parsed).map_err(PublishError::Parse)?;
-            if cause.is_some()
-                && graph::is_tightening(document, parsed.object.version)
-                && let Some(record) = service.catalog.current(&parsed.object.uuid)?.live()
-                && let Some(stored) = lookup::open(service, &record)?
-            {
-                graph::keep_markings(&stored.units, &mut parsed.object);
-            }
-            // Markings are inherited across documents and hubs, but consent to private matching must not be.
-            if !is_matchable {
-                matchable::unmark(&mut parsed.object)?;
-            }
-            if has_several {
-                add(lookup, document, &parsed)?;
-            }
-            marked.push(parsed);
+
+    // A document can be restricted by one that comes later in the request, so make them all known first.
+    if has_several {
+        for (document, parsed) in documents.iter().zip(&objects) {
+            add_to_lookup(lookup, document, &parsed.object)?;
         }
     }
-    Ok(marked)
+
+    let mut results = Vec::with_capacity(objects.len());
+    for (document, parsed) in documents.into_iter().zip(objects) {
+        let Some(marked) = mark_document(lookup, engine, document, parsed)? else { continue };
+        if has_several {
+            // The following documents must see its final markings.
+            add_to_lookup(lookup, document, &marked.object)?;
+        }
+        results.push(marked);
+    }
+    Ok(results)
+}
+
+fn add_to_lookup(lookup: &mut StixLookup<'_>, document: &[u8], object: &CtiObject) -> Result<(), PublishError> {
+    let graph = Graph::of(&object.units).with_label_of(document);
+    Ok(lookup.add_unstored(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))?)
+}
+
+/// Marks one STIX document by the objects that it depends on, its labels, the reviewers' answers and the detectors.
+fn mark_document(
+    lookup: &mut StixLookup<'_>,
+    engine: &Engine,
+    document: &[u8],
+    parsed: ParsedObject,
+) -> Result<Option<ParsedObject>, PublishError> {
+    let service = lookup.service;
+    let is_matchable = matchable::is_marked(&parsed.object);
+
+    // If the hub itself marks a stored document again, `cause` is the document that triggered that.
+    let cause = graph::restated_for(document);
+    let graph = Graph::of(&parsed.object.units).with_label_of(document);
+    let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
+    let in_context = context.parse(document, parsed).map_err(PublishError::Parse)?;
+
+    let Some((mut marked, answers)) = RememberedAnswers::beside(&service.store, vec![in_context])?.pop() else {
+        return Ok(None);
+    };
+    marks::apply_labels(engine, &StixFormat, &answers, &mut marked)?;
+    context.examine(&mut marked, |object| marks::apply_detectors(service, &StixFormat, &answers, object))?;
+    context.restrict_dependents(document, &mut marked).map_err(PublishError::Parse)?;
+
+    // A version that may only add restrictions keeps those of the stored one.
+    if cause.is_some()
+        && graph::is_tightening(document, marked.object.version)
+        && let Some(record) = service.catalog.current(&marked.object.uuid)?.live()
+        && let Some(stored) = lookup::open(service, &record)?
+    {
+        graph::keep_markings(&stored.units, &mut marked.object);
+    }
+
+    // Markings are inherited across documents and hubs, but consent to private matching must not be.
+    if !is_matchable {
+        matchable::unmark(&mut marked.object)?;
+    }
+    Ok(Some(marked))
 }

@@ -1,8 +1,11 @@
 //! An unchanged, resubmitted file may get different markings than its stored copy, for example after an upgrade. Markings of a
 //! version are immutable, so the file becomes the next version.
 
+use std::borrow::Cow;
+
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{self, Graph};
+use cresset_policy::Engine;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectStatus;
@@ -21,32 +24,37 @@ pub(in crate::publish) fn renumber_resent(
     amendments: &mut EventAmendments,
     is_matchable: bool,
 ) -> Result<Vec<u8>, PublishError> {
-    let documents = graph::documents(&native).map_err(PublishError::Parse)?;
-    let mut changed = Vec::new();
-    for document in &documents {
-        let Some((uuid, version)) = graph::uuid_and_version(document) else {
-            changed.push(None);
+    let mut documents =
+        Vec::from_iter(graph::documents(&native).map_err(PublishError::Parse)?.into_iter().map(Cow::Borrowed));
+
+    let mut has_changed = false;
+    for document in &mut documents {
+        let Some((uuid, version)) = graph::uuid_and_version(document) else { continue };
+        let Some((new_version, renumbered)) = renumber(service, document, uuid, version, is_matchable)? else {
             continue;
         };
-        let next = renumber(service, document, uuid, version, is_matchable)?;
-        if let Some((next, _)) = &next
-            && let Some(mut amended) = amendments.remove(&(uuid, version))
-        {
-            if let Some(overrides) = amended.overrides.as_mut().filter(|_| *next != version) {
+        *document = Cow::Owned(renumbered);
+        has_changed = true;
+
+        // Amendments are found by version, so they move with it. The audit record keeps the version that the file stated.
+        if let Some(mut amendment) = amendments.remove(&(uuid, version)) {
+            if new_version != version
+                && let Some(overrides) = &mut amendment.overrides
+            {
                 overrides.stated_version.get_or_insert(version);
             }
-            amendments.insert((uuid, *next), amended);
+            amendments.insert((uuid, new_version), amendment);
         }
-        changed.push(next.map(|(_, document)| document));
     }
-    if changed.iter().all(Option::is_none) {
+
+    if !has_changed {
         return Ok(native);
     }
-    let all = documents.iter().zip(&changed).map(|(document, changed)| changed.as_deref().unwrap_or(*document));
-    Ok(Vec::from_iter(all).join(&b'\n'))
+    Ok(documents.join(&b'\n'))
 }
 
-/// The version and text that a document needs; `None` if it stays as it is.
+/// Finds the version under which a resubmitted STIX document can be published, and returns it with the rewritten
+/// document. `None` if it stays as it is.
 fn renumber(
     service: &Publisher,
     document: &[u8],
@@ -61,21 +69,14 @@ fn renumber(
     }
     let Some(stored) = open(service, &record)? else { return Ok(None) };
     let engine = service.policy.current();
-    let marked = |document: &[u8]| -> Result<Units, PublishError> {
-        let Some(mut parsed) = super::read(service, &engine, document, &[])?.pop() else { return Ok(Units::default()) };
-        if is_matchable {
-            matchable::mark(&mut parsed.object)?;
-        }
-        Ok(parsed.object.units)
-    };
-    let numbered =
-        |version, is_restated| graph::renumbered(document, version, is_restated).map_err(PublishError::Parse);
 
-    let plain = numbered(newest, false)?;
-    let units = marked(&plain)?;
+    // If it is marked like the stored version, it is a repeat of that.
+    let plain = graph::renumbered(document, newest, false).map_err(PublishError::Parse)?;
+    let units = parse_marked_units(service, &engine, &plain, is_matchable)?;
     if graph::are_marked_alike(&stored.units, &units) {
-        return Ok((version != newest).then_some((newest, plain)));
+        return Ok(if version == newest { None } else { Some((newest, plain)) });
     }
+
     // Bundles are versioned by content, and earlier releases applied the publisher's label to different objects.
     let is_same_file = Graph::of(&units).has_objects_of(&stored.graph)
         || (version == newest && is_numbered_here(service, &uuid, version)?);
@@ -83,10 +84,29 @@ fn renumber(
     if !is_same_file || review::is_settled(&service.review, &uuid, newest)? {
         return Ok(None);
     }
-    let restated = numbered(newest, true)?;
-    if graph::are_marked_alike(&stored.units, &marked(&restated)?) {
+
+    // It is a repeat too if it differs only by restrictions that the stored version has inherited.
+    let restate = |version| graph::renumbered(document, version, true).map_err(PublishError::Parse);
+    let restated = restate(newest)?;
+    if graph::are_marked_alike(&stored.units, &parse_marked_units(service, &engine, &restated, is_matchable)?) {
         return Ok(Some((newest, restated)));
     }
+
+    // The markings of a version are immutable, so it becomes the next one.
     let next = ObjectVersion(newest.0.saturating_add(VERSION_STEP));
-    Ok(Some((next, numbered(next, true)?)))
+    Ok(Some((next, restate(next)?)))
+}
+
+/// The units of a document, marked as a release would now.
+fn parse_marked_units(
+    service: &Publisher,
+    engine: &Engine,
+    document: &[u8],
+    is_matchable: bool,
+) -> Result<Units, PublishError> {
+    let Some(mut parsed) = super::read(service, engine, document, &[])?.pop() else { return Ok(Units::default()) };
+    if is_matchable {
+        matchable::mark(&mut parsed.object)?;
+    }
+    Ok(parsed.object.units)
 }

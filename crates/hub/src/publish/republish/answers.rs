@@ -17,18 +17,19 @@ impl MarkingAnswers {
     /// Extracts the answers from a corrected document. Only definitions named in the original's `warnings` are included, so that a
     /// correction cannot override a stored definition.
     pub fn of(corrected: &[u8], warnings: &[Warning]) -> Self {
-        let asked = warnings.iter().filter_map(|warning| match warning {
+        let questioned_ids = warnings.iter().filter_map(|warning| match warning {
             Warning::MissingDefinition { id } | Warning::UnknownDefinition { id } => Some(id),
             _ => None,
         });
-        let asked = Vec::from_iter(asked);
-        if asked.is_empty() {
+        let questioned_ids = Vec::from_iter(questioned_ids);
+        if questioned_ids.is_empty() {
             return Self::default();
         }
+
         let answers = stix::answers_in(corrected);
         let answer =
             |id: &String| Some((ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?, *answers.get(id)?));
-        Self(asked.into_iter().filter_map(answer).collect())
+        Self(questioned_ids.into_iter().filter_map(answer).collect())
     }
 
     /// Stores the answers, which apply from now on.

@@ -27,8 +27,23 @@ const DONE_MAX: usize = 100_000;
 const CONCURRENT_MAX: usize = 256;
 const LISTED_MAX: usize = 5;
 
-/// A document to re-mark, the document that caused this, and the cause's log index.
-type PropagationTask = (ObjectUuid, ObjectUuid, u64);
+/// A document to re-mark.
+#[derive(Clone, Copy)]
+struct PropagationTask {
+    document: ObjectUuid,
+    /// The document or marking definition whose change reaches it.
+    cause: ObjectUuid,
+    /// The log index of that change.
+    index: u64,
+}
+
+/// Which documents the propagation of a version re-marks first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PropagationScope {
+    Dependents,
+    /// For a version that may have been marked without knowledge of a concurrent one.
+    ItselfAndDependents,
+}
 
 struct RepublishedVersion {
     record: ObjectRecord,
@@ -43,40 +58,72 @@ pub(crate) async fn run(service: Arc<Publisher>) {
             service.related.opened.clear();
             changes.iter().for_each(|change| service.related.id_sets.forget(change.record.object));
         }
+
         // Documents published before the upgrade must not trigger withdrawals without the operator's knowledge.
         let since = service.catalog.link_earlier_documents(service.log.now())?;
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
+
         // One failing document must not delay the others.
-        let failures = Vec::from_iter(new.filter_map(|record| spread(&service, record, true).err()));
+        let results = new.map(|record| spread(&service, record, PropagationScope::ItselfAndDependents));
+        let failures = Vec::from_iter(results.filter_map(Result::err));
         failures.into_iter().next().map_or(Ok(()), Err)
     };
     Follower::new(service.catalog.clone(), "related").changes(handle).await;
 }
 
 /// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
-pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, answer: &mut PublishResponse) {
-    // Documents from concurrent requests were marked without knowledge of each other.
-    let own: BTreeSet<String> = answer.objects.iter().map(|object| object.uuid.clone()).collect();
-    let page = service.catalog.feed(before, CONCURRENT_MAX + own.len()).next_page().ok().filter(|page| !page.more);
-    let stored: Option<Vec<ObjectRef>> = page.map(|page| {
-        page.items.iter().filter(|change| is_own_stix(&change.record)).map(|change| change.record.object).collect()
-    });
-    let stored = stored.filter(|stored| stored.iter().all(|object| own.contains(&object.uuid.hyphenated())));
-    let is_alone = stored.is_some();
-    // Each document in the request was already marked against the preceding ones.
-    for object in stored.into_iter().flatten() {
-        service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
-    }
-    for object in answer.objects.iter_mut().filter(|object| object.release.is_some()) {
+pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, response: &mut PublishResponse) {
+    let scope = match find_stored_if_alone(service, before, response) {
+        Some(stored) => {
+            // Each document in the request was already marked against the preceding ones.
+            for object in stored {
+                service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
+            }
+            PropagationScope::Dependents
+        }
+        // Documents from concurrent requests were marked without knowledge of each other.
+        None => PropagationScope::ItselfAndDependents,
+    };
+
+    // The documents are published by now, so a failure is only a warning.
+    for object in response.objects.iter_mut().filter(|object| object.release.is_some()) {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
-        let record = service.catalog.current(&uuid).map_err(ServiceError::from);
-        let changed = record.and_then(|it| it.live().map_or(Ok(BTreeSet::new()), |it| spread(service, &it, !is_alone)));
-        object.warnings.extend(match changed {
-            Ok(changed) if changed.is_empty() => None,
-            Ok(changed) => Some(format!("it changes stored STIX objects; published again: {}", listed(&changed))),
-            Err(error) => Some(format!("stored STIX objects that depend on it are not updated yet: {error}")),
-        });
+        let warning = match propagate_live_version(service, &uuid, scope) {
+            Ok(changed) if changed.is_empty() => continue,
+            Ok(changed) => format!("it changes stored STIX objects; published again: {}", listed(&changed)),
+            Err(error) => format!("stored STIX objects that depend on it are not updated yet: {error}"),
+        };
+        object.warnings.push(warning);
+    }
+}
+
+/// The local STIX versions that changed since `before`. `None` unless they all evidently belong to this request.
+fn find_stored_if_alone(service: &Publisher, before: Cursor, response: &PublishResponse) -> Option<Vec<ObjectRef>> {
+    let own_uuids: BTreeSet<String> = response.objects.iter().map(|object| object.uuid.clone()).collect();
+    let page = service.catalog.feed(before, CONCURRENT_MAX + own_uuids.len()).next_page().ok()?;
+    if page.more {
+        return None;
+    }
+
+    let mut stored = Vec::new();
+    for change in page.items.iter().filter(|change| is_own_stix(&change.record)) {
+        if !own_uuids.contains(&change.record.object.uuid.hyphenated()) {
+            return None;
+        }
+        stored.push(change.record.object);
+    }
+    Some(stored)
+}
+
+fn propagate_live_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    scope: PropagationScope,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    match service.catalog.current(uuid)?.live() {
+        Some(record) => spread(service, &record, scope),
+        None => Ok(BTreeSet::new()),
     }
 }
 
@@ -91,9 +138,11 @@ pub(super) fn after_answer(
         waiting.insert(holder.uuid);
         VisitControl::Next
     })?;
+
     // The background task must not advance past a new version before its dependents are updated.
-    let _spreading = service.related.spreading.enter(waiting.clone());
-    let queue = waiting.into_iter().map(|document| (document, definition, u64::MAX)).collect();
+    let _propagation_lock = service.related.spreading.enter(waiting.clone());
+    let queue =
+        waiting.into_iter().map(|document| PropagationTask { document, cause: definition, index: u64::MAX }).collect();
     process_propagation_queue(service, queue).map(drop)
 }
 
@@ -103,26 +152,42 @@ fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
     names.join(", ")
 }
 
-/// Propagates a version's markings and returns the republished documents. With `checks_itself`, first re-marks the version itself.
-fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+/// Propagates a version's markings to the stored documents that depend on it, and returns those that were published again.
+fn spread(
+    service: &Publisher,
+    new: &ObjectRecord,
+    scope: PropagationScope,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let related = &service.related;
     let uuid = new.object.uuid;
     let index = new.object.index.0;
+
     // Like received documents, imported ones do not take part in propagation.
     if service.catalog.is_imported(&uuid)? {
         return Ok(BTreeSet::new());
     }
-    let _spreading = related.spreading.enter([uuid].into());
-    let done = {
+
+    // Both the request and the background task come here. The second gets the result of the first.
+    let _propagation_lock = related.spreading.enter([uuid].into());
+    let earlier_result = {
         // A thread that has just created this version marks it as done before it releases the lock.
-        let _marking = related.marking.enter([uuid].into());
+        let _marking_lock = related.marking.enter([uuid].into());
         related.progress.lock().done.get(&new.object).cloned()
     };
-    if let Some(changed) = done {
+    if let Some(changed) = earlier_result {
         return Ok(changed);
     }
-    let documents = checks_itself.then_some(uuid).into_iter().chain(dependents(service, new)?);
-    let changed = process_propagation_queue(service, documents.map(|document| (document, uuid, index)).collect())?;
+
+    let mut queue = VecDeque::new();
+    if scope == PropagationScope::ItselfAndDependents {
+        queue.push_back(PropagationTask { document: uuid, cause: uuid, index });
+    }
+    for document in dependents(service, new)? {
+        queue.push_back(PropagationTask { document, cause: uuid, index });
+    }
+    let changed = process_propagation_queue(service, queue)?;
+
+    // Keep the memory bounded. Forgetting a version only repeats its lookups.
     let mut progress = related.progress.lock();
     if progress.done.len() >= DONE_MAX {
         progress.done.clear();
@@ -138,27 +203,38 @@ fn process_propagation_queue(
     mut queue: VecDeque<PropagationTask>,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let mut changed = BTreeSet::<ObjectRef>::new();
-    let mut failure = None::<ServiceError>;
-    while let Some(task @ (document, cause, _)) = queue.pop_front() {
+    let mut first_error = None::<ServiceError>;
+
+    // One failing document must not keep a restriction from the others, so errors wait until the end.
+    while let Some(task) = queue.pop_front() {
         match process_propagation_task(service, task) {
             Ok(None) => {}
             Ok(Some(RepublishedVersion { record, is_partial })) => {
                 let index = record.object.index.0;
                 changed.insert(record.object);
                 match dependents(service, &record) {
-                    Ok(documents) => queue.extend(documents.into_iter().map(|next| (next, document, index))),
-                    Err(error) => failure = failure.or(Some(error.into())),
+                    Ok(documents) => {
+                        for document in documents {
+                            queue.push_back(PropagationTask { document, cause: task.document, index });
+                        }
+                    }
+                    Err(error) => first_error = first_error.or(Some(error.into())),
                 }
-                queue.extend(is_partial.then_some((document, cause, index)));
+
+                // Only its restrictions were applied, so the wider markings need another version.
+                if is_partial {
+                    queue.push_back(PropagationTask { index, ..task });
+                }
             }
             Err(error) if next_version::is_permanent(&error) => {
-                let object = document.hyphenated();
+                let object = task.document.hyphenated();
                 tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
             }
-            Err(error) => failure = failure.or(Some(error)),
+            Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    if let Some(error) = failure {
+
+    if let Some(error) = first_error {
         // Let the background task retry the changed documents.
         service.related.progress.lock().done.retain(|object, _| !changed.contains(object));
         return Err(error);
@@ -169,13 +245,14 @@ fn process_propagation_queue(
 /// Re-marks one document unless it is up to date. The new version is marked as done, because the caller propagates it.
 fn process_propagation_task(
     service: &Publisher,
-    (document, cause, index): PropagationTask,
+    PropagationTask { document, cause, index }: PropagationTask,
 ) -> Result<Option<RepublishedVersion>, ServiceError> {
     let related = &service.related;
-    let _marking = related.marking.enter([document].into());
+    let _marking_lock = related.marking.enter([document].into());
     if related.progress.lock().has_seen(&document, index) {
         return Ok(None);
     }
+
     let size = service.store.logs.log_size(&service.log.id)?.0;
     let marked = mark_again(service, &document, &cause)?;
     let mut progress = related.progress.lock();
@@ -198,48 +275,64 @@ fn mark_again(
 ) -> Result<Option<RepublishedVersion>, ServiceError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
     let current = record.object.version;
+
+    // The next version is built from the stored one, so an earlier change must be stored first.
     let progress = &service.related.progress;
     if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
         return Err(ServiceError::not_yet("the previous change is not signed yet"));
     }
     progress.lock().issued.remove(uuid);
+
     let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
-    let Some(NextVersion { mut native, order, planned, change, is_kept, .. }) = next else { return Ok(None) };
+    let Some(NextVersion { mut native, parameters, planned, change, is_kept, .. }) = next else { return Ok(None) };
     let version = planned.plan.version;
-    let has_hold_window = !order.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
+    let has_hold_window = !parameters.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
+
     // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
     let is_partial = change == MarkingChange::Mixed && (has_hold_window || is_kept);
     if is_partial {
         native = graph::as_tightening(&native).map_err(ServiceError::integrity)?;
     }
     let native = Arc::new(native);
-    let release = |order: PublishParameters, hold_s| {
-        let request = ReleaseRequest::revision(native.clone().into(), order, None);
-        dispatch::release(service, &ReleaseRequest { hold_s, ..request })
-    };
-    let recall_whole = |cause: &dyn std::fmt::Display| {
-        tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
-        release(order.to_nobody(), Some(0))
-    };
+
     // The reviewer's decision also holds for the version that is made here.
     if is_kept {
         review::settle(&service.review, uuid, version)?;
     }
-    let answer = match change {
-        MarkingChange::None | MarkingChange::Wider => release(order.clone(), None)?,
-        MarkingChange::Stricter | MarkingChange::Mixed => match release(order.clone(), Some(0)) {
-            // The release is blocked, for example by a missing approval. The restriction cannot wait, so withhold everything.
-            Err(error) if error.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
-                recall_whole(&error)?
-            }
-            answer => answer?,
-        },
+
+    let response = match change {
+        MarkingChange::None | MarkingChange::Wider => {
+            // Sharing more is subject to the configured hold window.
+            let request = ReleaseRequest::revision(Arc::clone(&native).into(), parameters, None);
+            dispatch::release(service, &ReleaseRequest { hold_s: None, ..request })?
+        }
+        MarkingChange::Stricter | MarkingChange::Mixed => release_restriction(service, uuid, &native, &parameters)?,
     };
     tracing::info!(object = %uuid.hyphenated(), ?change, "updated the markings of a stored STIX document");
-    let next = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
-    if next.is_none() && answer.hold.is_none() {
+
+    let stored = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
+    if stored.is_none() && response.hold.is_none() {
         progress.lock().issued.insert(*uuid, version);
     }
-    Ok(next.map(|record| RepublishedVersion { record, is_partial }))
+    Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
+}
+
+/// Releases a stricter version at once. If that is blocked, for example by a missing approval, the version goes to nobody, because
+/// the restriction cannot wait.
+fn release_restriction(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    native: &Arc<Vec<u8>>,
+    parameters: &PublishParameters,
+) -> Result<PublishResponse, ServiceError> {
+    let release =
+        |parameters| dispatch::release(service, &ReleaseRequest::revision(Arc::clone(native).into(), parameters, None));
+    match release(parameters.clone()) {
+        Err(cause) if cause.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
+            tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
+            release(parameters.to_nobody())
+        }
+        result => result,
+    }
 }

@@ -22,10 +22,16 @@ impl Publisher {
         documents: Option<Vec<ObjectUuid>>,
         dry_run: bool,
     ) -> Result<Reassessment, ServiceError> {
+        let documents = match documents {
+            Some(documents) => documents,
+            None => self.own_stix()?,
+        };
+
+        // Without the locks, the background task would restrict each new version again, based on copies not yet reassessed.
+        let _locks =
+            if dry_run { None } else { Some(self.related.spreading.enter(documents.iter().copied().collect())) };
+
         let mut result = Reassessment { dry_run, ..Reassessment::default() };
-        let documents = documents.map_or_else(|| self.own_stix(), Ok)?;
-        // Otherwise the background task would restrict each new version again, based on copies not yet reassessed.
-        let _spreading = (!dry_run).then(|| self.related.spreading.enter(documents.iter().copied().collect()));
         for uuid in documents {
             result.examined += 1;
             match self.reassess_one(user, &uuid, dry_run) {
@@ -44,30 +50,36 @@ impl Publisher {
         let mut documents = Vec::new();
         for record in self.catalog.scan(&query) {
             let uuid = record?.object.uuid;
-            documents.extend((!self.catalog.is_imported(&uuid)?).then_some(uuid));
+            if !self.catalog.is_imported(&uuid)? {
+                documents.push(uuid);
+            }
         }
         Ok(documents)
     }
 
+    /// Marks one document from scratch, and publishes it again if that lifts a restriction. `None` if it lifts
+    /// none.
     fn reassess_one(
         &self,
         user: u32,
         uuid: &ObjectUuid,
         dry_run: bool,
     ) -> Result<Option<AffectedObject>, ServiceError> {
-        let _marking = self.related.marking.enter([*uuid].into());
+        let _marking_lock = self.related.marking.enter([*uuid].into());
         let mut next = NextVersion::plan(&mut StixLookup::new(self)?, uuid, None)?.ok_or_else(|| {
             ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
         })?;
+
         if !matches!(next.change, MarkingChange::Wider | MarkingChange::Mixed) {
             return Ok(None);
         }
         if next.is_kept {
             return Err(ServiceError::usage("a reviewer has kept parts of it at this hub; publish its file again"));
         }
+
         let object = next.describe(self)?;
         if !dry_run {
-            dispatch::release(self, &ReleaseRequest::revision(next.native.into(), next.order, Some(user)))?;
+            dispatch::release(self, &ReleaseRequest::revision(next.native.into(), next.parameters, Some(user)))?;
         }
         Ok(Some(object))
     }

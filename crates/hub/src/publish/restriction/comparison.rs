@@ -8,6 +8,7 @@ use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
+use crate::publish::class_index::ClassIndex;
 use crate::publish::narrowing::identity;
 
 /// What became of some content. Marking classes are given by their position in each version's list of classes.
@@ -37,7 +38,7 @@ enum ContentKey {
 }
 
 /// The content of one version, with the marking classes under which it occurs.
-pub(super) struct Content(BTreeSet<(ContentKey, u32)>);
+pub(super) struct Content(ClassIndex<ContentKey>);
 
 impl Content {
     /// `classes` gives the class of each unit.
@@ -46,13 +47,13 @@ impl Content {
         for (unit, class) in units.iter().zip(classes) {
             content.extend(keys(schema, &unit, depth).into_iter().map(|key| (key, class)));
         }
-        Self(BTreeSet::from_iter(content))
+        Self(ClassIndex::new(content))
     }
 
     pub(super) fn transitions_to(&self, next: &Self) -> BTreeSet<Transition> {
         let mut transitions = BTreeSet::new();
-        for (key, from) in &self.0 {
-            let to = BTreeSet::from_iter(next.0.range((*key, 0)..=(*key, u32::MAX)).map(|(_, class)| *class));
+        for (key, from) in self.0.occurrences() {
+            let to = BTreeSet::from_iter(next.0.find_classes(*key));
             if !to.is_empty() || matches!(key, ContentKey::Stable(_)) {
                 transitions.insert(Transition { from: *from, to });
             }
@@ -69,6 +70,8 @@ pub(super) fn possible_transitions(before: usize, now: usize) -> impl Iterator<I
     })
 }
 
+/// The keys by which a unit and its content are recognised in another version. A deleted unit has none, so it
+/// counts as dropped.
 fn keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<ContentKey> {
     if schema.is_deleted(unit) {
         return Vec::new();

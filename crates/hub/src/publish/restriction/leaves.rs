@@ -60,7 +60,8 @@ pub(crate) fn leaves_for(service: &Publisher, views: &[ReleasedView]) -> Result<
 
 /// The leaves to append together with a version, so that no crash or restore can separate them from it.
 pub(crate) fn leaves_with(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<NewLeaf>, StoreError> {
-    let newest = planned.superseded.as_ref().and_then(|it| it.views.chunks(VIEWS_WITH_VERSION_MAX).next());
+    let newest =
+        planned.superseded.as_ref().and_then(|superseded| superseded.views.chunks(VIEWS_WITH_VERSION_MAX).next());
     leaves_for(service, newest.unwrap_or_default())
 }
 
@@ -76,6 +77,7 @@ pub(crate) fn remember(
         return Ok(());
     }
 
+    // Include an earlier decision about this object that could not be journaled.
     let mut unjournaled = service.unjournaled.lock();
     let mut scope = superseded.scope.clone();
     let waiting = unjournaled.remove(&scope.uuid);
@@ -83,10 +85,13 @@ pub(crate) fn remember(
         scope.inherit(waiting);
     }
 
+    // Unless all its leaves are signed, the background task must finish the supersession.
     let is_complete = matches!(answer, AppendResponse::Signed { .. })
         && superseded.views.len() <= VIEWS_WITH_VERSION_MAX
         && waiting.is_none();
-    let result = journal(service, scope.clone(), if is_complete { Leaves::Signed } else { Leaves::Outstanding });
+    let leaves = if is_complete { Leaves::Signed } else { Leaves::Outstanding };
+
+    let result = journal(service, scope.clone(), leaves);
     if result.is_err() {
         unjournaled.insert(scope.uuid, scope);
         service.superseding.notify_one();

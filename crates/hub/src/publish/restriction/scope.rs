@@ -28,9 +28,9 @@ use crate::publish::{PlannedPublish, PublishError, Publisher, supersede};
 pub(crate) fn preview(
     service: &Publisher,
     planned: &mut PlannedPublish,
-    order: &PublishParameters,
+    parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    supersede::preview(service, planned, order)?;
+    supersede::preview(service, planned, parameters)?;
     Ok(examine(service, planned)?)
 }
 
@@ -40,6 +40,8 @@ pub(crate) fn examine(service: &Publisher, planned: &mut PlannedPublish) -> Resu
     Ok(())
 }
 
+/// Finds the views of earlier versions that must end because the planned version restricts them. `None` if it takes
+/// nothing away.
 fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option<SupersededViews>, StoreError> {
     let catalog = &service.catalog;
     let object = &planned.parsed.object;
@@ -57,6 +59,7 @@ fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option
         return Ok(None);
     }
 
+    // Compare it with each release of the previous version.
     let successor = Successor::of(service, planned);
     let mut effect = Effect::default();
     for copy in copies.iter().filter(|copy| copy.object.version == version) {
@@ -154,9 +157,13 @@ struct Successor<'a> {
 }
 
 impl<'a> Successor<'a> {
+    /// Works out which hubs could not get the planned version back after a restore, and which of them must be told
+    /// privately.
     fn of(service: &'a Publisher, planned: &'a PlannedPublish) -> Self {
         let plan = &planned.plan;
         let snapshot = service.membership.snapshot();
+
+        // Peers keep the envelope of an announced view, so its recipients can fetch it again.
         let mut unrecoverable = classes_by_hub(&plan.audit);
         let mut is_announced = false;
         for view in plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience) {
@@ -164,9 +171,11 @@ impl<'a> Successor<'a> {
             unrecoverable.retain(|hub, _| !view.hubs.contains(hub));
         }
 
+        // Readers of an announced view must not learn that others got a TLP:RED part directly.
         let recipients = plan.views.iter().filter(|view| is_announced && view.carriage == DeliveryMode::Direct);
         let mut concealed = BTreeSet::from_iter(recipients.flat_map(|view| view.hubs.iter().copied()));
 
+        // Hubs that are left with an earlier version get at most a notice.
         let has_red = plan.audit.classes.iter().any(|class| class.tlp == Tlp::Red);
         for holders in &planned.earlier {
             for hub in &holders.hubs {
@@ -184,10 +193,11 @@ impl<'a> Successor<'a> {
         Self { catalog: &service.catalog, planned, now: service.log.now(), is_announced, unrecoverable, concealed }
     }
 
-    /// Adds the effect on each release of a copy.
+    /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
     fn compare(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
         let mut releases = Vec::from_iter(release_tables(self.catalog, copy)?.into_iter().map(EarlierRelease::of));
         if releases.is_empty() {
+            // A restore has lost the decision tables, so assume that any hub may have all of the copy.
             let hubs = Vec::from_iter(self.planned.plan.hubs.iter().map(|hub| hub.hub));
             match EarlierRelease::assumed(self.catalog, copy, &hubs)? {
                 Some(release) => releases.push(release),
@@ -200,15 +210,16 @@ impl<'a> Successor<'a> {
 
             // The markings alone usually rule a restriction out, which saves opening the copy.
             let possible = || possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len());
-            let mut worst = Effect::default();
+            let mut worst_case = Effect::default();
             let may_restrict = possible().any(|transition| {
-                self.apply(release, &transition, &mut worst);
-                worst.is_restriction()
+                self.apply(release, &transition, &mut worst_case);
+                worst_case.is_restriction()
             });
             if !may_restrict {
                 continue;
             }
 
+            // If the copy cannot be compared, assume the worst.
             match self.transitions(copy, release)? {
                 Some(actual) => actual.iter().for_each(|transition| self.apply(release, transition, effect)),
                 None => possible().for_each(|transition| self.apply(release, &transition, effect)),
