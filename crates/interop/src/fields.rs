@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 
 use crate::json::keys;
 use crate::labelling::Label;
-use crate::moment;
+use crate::timestamps;
 
 /// The text of a JSON string token, or the digits of a number: scripts write ports and AS numbers without quotes.
 pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
@@ -71,12 +71,12 @@ pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
 pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units) -> u64 {
     let latest = |unit: &Unit| texts(schema, unit, FieldRoles::MODIFIED).filter_map(|text| seconds(&text)).max();
     let times = units.iter().filter_map(|unit| latest(&unit));
-    times.fold(moment::in_seconds(version.0), u64::max)
+    times.fold(timestamps::in_seconds(version.0), u64::max)
 }
 
 /// The text of a time field in POSIX seconds.
 pub(crate) fn seconds(text: &str) -> Option<u64> {
-    text.parse().ok().map(moment::in_seconds).or_else(|| moment::timestamp(&text.into()))
+    text.parse().ok().map(timestamps::in_seconds).or_else(|| timestamps::timestamp(&text.into()))
 }
 
 #[cfg(test)]

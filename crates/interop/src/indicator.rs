@@ -1,6 +1,6 @@
 //! The indicators of an object in any format, read by the roles of its fields.
 
-mod listed;
+mod plain_search;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -17,10 +17,10 @@ use crate::fields::{by_key, seconds, text};
 use crate::format::INTELMQ_MEDIA_TYPE;
 use crate::misp::server::{Fields, is_true};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
-use crate::moment::{in_seconds, timestamp};
 use crate::observable::{Host, Observable, stated};
+use crate::timestamps::{in_seconds, timestamp};
 
-pub use listed::plain_matches;
+pub use plain_search::plain_matches;
 
 /// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.
 pub const RULE_TYPES: [&str; 4] = ["yara", "sigma", "snort", "suricata"];

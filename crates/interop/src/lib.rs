@@ -47,7 +47,6 @@ pub mod labels;
 mod list;
 pub mod matching;
 pub mod misp;
-mod moment;
 pub mod observable;
 pub mod passage;
 mod public_tools;
@@ -57,6 +56,7 @@ pub mod sightings;
 pub mod signs;
 pub mod spreadsheet;
 pub mod stix;
+mod timestamps;
 pub mod topic;
 mod vocabulary;
 mod warning;
@@ -71,8 +71,8 @@ pub use import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOp
 pub use list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
 pub use list::{ListDate, UnreadLine, date_list, hold_list};
 pub use misp::warninglist;
-pub use moment::typed_time;
 pub use registry::Formats;
+pub use timestamps::typed_time;
 
 pub use self::{
     CorrectedDocument as Corrected, CorrectionError as CorrectError, DocumentWithLayout as WithLayout,

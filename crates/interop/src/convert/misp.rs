@@ -19,8 +19,8 @@ use crate::format::{Loss, RebuildError, new_object, new_unit};
 use crate::indicator::{self, Indicator, derived_uuid};
 use crate::labelling::{Label, condition_tags, printable};
 use crate::misp::{MISP_MEDIA_TYPE, default_category};
-use crate::moment::in_seconds;
 use crate::registry::Formats;
+use crate::timestamps::in_seconds;
 
 /// Maximum number of tags that values inherit from their element.
 const TAGS_MAX: usize = 32;

@@ -13,12 +13,12 @@ use crate::format::{Loss, RebuildError};
 use crate::json;
 use crate::misp::MISP_MEDIA_TYPE;
 use crate::misp::server::{EventPortions, Organisation, ServerContext, is_annotation_event};
-use crate::moment::in_seconds;
 use crate::registry::Formats;
 use crate::stix::{
     DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, colour_of, definition_of, each_object, is_observable,
     write_labels,
 };
+use crate::timestamps::in_seconds;
 
 /// The default creator: UUIDv5 of `cresset/unnamed-source` in the URL namespace.
 const UNNAMED_SOURCE: u128 = 0xa7d9_27c7_15f7_549c_87d9_109d_5d68_ac19;

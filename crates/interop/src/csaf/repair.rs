@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{CsafVersion, Violation, validate, write_labels};
 use crate::json::parse;
-use crate::moment;
+use crate::timestamps;
 
 /// Placeholder for a mandatory text that is withheld.
 const WITHHELD: &str = "Withheld";
@@ -48,7 +48,7 @@ fn complete_head(document: &mut Value, view: &VerifiedView) {
     let is_2_1 = document.pointer("/document/csaf_version").is_some_and(|version| version == "2.1");
     let standard = if is_2_1 { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
 
-    let time = moment::iso(share.version.0);
+    let time = timestamps::iso(share.version.0);
     let mut defaults = json!({ "document": {
         "category": "csaf_base",
         "publisher": { "category": "other", "name": WITHHELD, "namespace": "https://withheld.invalid" },

@@ -1,7 +1,7 @@
 //! Tests for the dates of rules.
 
 use super::date_of_rule;
-use crate::moment::date_of;
+use crate::timestamps::date_of;
 
 #[test]
 fn rules_have_their_date_in_each_spelling() {

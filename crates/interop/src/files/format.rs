@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::document::{FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derived_uuid, digest, invalid};
 use super::marked::{self, MarkedFile};
 use super::part::PartKind;
-use super::{needs, saved, sigma, units, yara};
+use super::{dependencies, repair, sigma, units, yara};
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::fields;
 use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
@@ -72,7 +72,7 @@ impl Format for FileFormat {
         let text = || String::from_utf8_lossy(sample.text);
         match self.0 {
             FileKind::Sigma => sigma::is_sigma(&text()),
-            FileKind::Yara => yara::is_yara(saved::without_fence(&text())),
+            FileKind::Yara => yara::is_yara(repair::without_fence(&text())),
             FileKind::File => false,
         }
     }
@@ -86,7 +86,7 @@ impl Format for FileFormat {
             return Ok((file, false));
         }
         let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
-        let file = if is_rules { saved::rule_text(self.0, file).into_bytes() } else { file };
+        let file = if is_rules { repair::rule_text(self.0, file).into_bytes() } else { file };
         Ok((WrappedFile::of(self.0, title, file)?.line(), true))
     }
 
@@ -150,7 +150,7 @@ impl Format for FileFormat {
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
-        needs::restrict(&mut object.units)
+        dependencies::restrict(&mut object.units)
     }
 
     fn speaks_for_document(&self, unit: &Unit) -> bool {

@@ -5,13 +5,13 @@
 //! are the file again. Any other file is inspected for labels. [`RuleSet`] joins the rule files of many objects into one that their tools load.
 
 mod checked;
+mod dependencies;
 mod document;
 mod format;
 mod inspect;
 mod marked;
-mod needs;
 mod part;
-mod saved;
+mod repair;
 mod set;
 mod sigma;
 mod units;
@@ -21,6 +21,6 @@ mod yara;
 pub use checked::CheckedFile;
 pub use document::{FILE_BYTES_MAX, FileKind, accept_uninspected};
 pub use format::FileFormat;
-pub(crate) use saved::intended_kind;
+pub(crate) use repair::intended_kind;
 pub use set::RuleSet;
 pub use units::file_of;

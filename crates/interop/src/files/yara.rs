@@ -2,14 +2,14 @@
 //!
 //! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
 
-mod cut;
 mod error;
+mod extent;
+mod lexical;
 mod modules;
 mod regex;
 mod strings;
 mod tokens;
 mod types;
-mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,12 +24,12 @@ use super::part::{
 };
 use crate::intake::IntakeError;
 use crate::labelling::printable;
-use cut::{ItemExtent, NESTING_MAX};
 use error::CORRECT;
+use extent::{ItemExtent, NESTING_MAX};
+pub(super) use lexical::NAME_BYTES_MAX;
 use modules::MODULES;
 use tokens::{Token, YaraTokenKind, tokens};
 use types::YaraType;
-pub(super) use words::NAME_BYTES_MAX;
 
 /// The external variables of LOKI and THOR, which public rules use. All are strings.
 const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
@@ -105,7 +105,7 @@ pub(super) fn has_rule(text: &str) -> bool {
 
 /// The text before and after the first rule of a text.
 pub(super) fn comments_around(text: &str) -> String {
-    let code = cut::next_item(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
+    let code = extent::next_item(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
@@ -123,7 +123,7 @@ pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
         file.items.push(YaraItem { part: FilePart::header(0..start), ..YaraItem::default() });
     }
 
-    while let Some(extent) = cut::next_item(text, start) {
+    while let Some(extent) = extent::next_item(text, start) {
         // A comment on the line of the closing brace is about this rule.
         let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
         let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
@@ -269,7 +269,7 @@ impl<'t> YaraFileParser<'t> {
 
         // Bound the condition's complexity before the recursive parser sees it.
         let condition = tokens_after_condition_keyword(&code);
-        cut::check_condition(condition)?;
+        extent::check_condition(condition)?;
         let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
@@ -311,7 +311,7 @@ impl<'t> YaraFileParser<'t> {
         within: &Range<usize>,
     ) -> Result<(), RuleError> {
         let source = self.text.get(within.clone()).unwrap_or_default();
-        words::check(rule, code, within.start)?;
+        lexical::check(rule, code, within.start)?;
         strings::check(&rule.variables, source)?;
 
         // A name in the condition is an earlier rule, an external variable or an imported module.
@@ -343,7 +343,8 @@ impl<'t> YaraFileParser<'t> {
             }
 
             let is_name = token.kind == YaraTokenKind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
-            if !is_name || text_at(at.wrapping_sub(1)) == "." || words::OPERATORS.split(' ').any(|word| word == name) {
+            if !is_name || text_at(at.wrapping_sub(1)) == "." || lexical::OPERATORS.split(' ').any(|word| word == name)
+            {
                 continue;
             }
 

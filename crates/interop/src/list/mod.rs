@@ -11,6 +11,7 @@ mod date;
 mod decode;
 mod entry;
 mod event;
+mod file_walker;
 mod handling;
 mod hint;
 mod labels;
@@ -19,7 +20,6 @@ mod limits;
 mod line;
 mod links;
 mod neighbours;
-mod parts;
 mod prose;
 mod range;
 mod reader;
@@ -96,7 +96,7 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
 
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.file(file, None)?;
-    let text = parts::read(&document, options.file_name, &mut reader)?;
+    let text = file_walker::read(&document, options.file_name, &mut reader)?;
     report_decoding(&mut decoder, document.kind, &mut reader)?;
     reader.check_choices()?;
 

@@ -12,10 +12,10 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::document::{OBJECTS, StixDocument};
 use super::lattice::{restriction, strictest, widest, with};
+use super::marking_analysis::MarkingAnalysis;
+use super::rebuild::{self, DefaultTlpMode};
 use super::schema::StixSchema;
-use super::shown::{self, DefaultTlpMode};
 use super::stored::{OutsideObjects, StoredDependencies};
-use super::survey::MarkingAnalysis;
 use super::{custom, intake, references, skipped, units};
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::format::{
@@ -70,14 +70,14 @@ impl Format for StixFormat {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        check_media_type(view, STIX_MEDIA_TYPE).and_then(|()| shown::rebuild(view))
+        check_media_type(view, STIX_MEDIA_TYPE).and_then(|()| rebuild::rebuild(view))
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         if view.is_full() {
             return Vec::new();
         }
-        let invalid = shown::each_object(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
+        let invalid = rebuild::each_object(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
         [invalid, json::generalised_losses(view.units())].concat()
     }
 

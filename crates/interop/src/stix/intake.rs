@@ -8,10 +8,10 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::definition::{definition_of, id_of_colour};
 use super::document::{DocumentHeader, ObjectEditor, StixDocument, strings};
+use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::ObjectAnalysis;
 use super::skipped::{self, LineCounter};
 use super::stored::OutsideObjects;
-use super::survey::MarkingAnalysis;
 use super::validate::{is_observable, text};
 use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::format::ParseError;

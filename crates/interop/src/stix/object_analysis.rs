@@ -13,7 +13,7 @@ use super::anonymous::{Placeholder, placeholder};
 use super::document::{StixDocument, not_stix, strings};
 use super::lattice::{strictest, unrestricted, with};
 use super::links::{self, StixReference};
-use super::meanings::MarkingDefinitions;
+use super::marking_definitions::MarkingDefinitions;
 use super::object_markings::{ObjectMarkings, restricting};
 use super::selector::{Selector, Step};
 use super::stored::OutsideObjects;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::object::marking::{Marking, MarkingError, Pap};
 
 use super::document::OBJECTS;
-use super::meanings::MarkingDefinitions;
+use super::marking_definitions::MarkingDefinitions;
 use super::selector::{self, Selector, Step};
 use super::validate::text;
 use crate::format::Warning;

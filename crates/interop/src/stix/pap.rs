@@ -7,7 +7,7 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::definition::statement;
 use super::document::{OBJECTS, ObjectEditor, strings};
-use super::meanings::MarkingDefinitions;
+use super::marking_definitions::MarkingDefinitions;
 use crate::format::RebuildError;
 use crate::json::{self, Value, quoted};
 

@@ -7,9 +7,9 @@ use jiff::Timestamp;
 
 use super::document::{DocumentHeader, ObjectEditor, StixDocument};
 use super::lattice::restriction;
+use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::ObjectAnalysis;
 use super::stored::{OutsideObject, OutsideObjects};
-use super::survey::MarkingAnalysis;
 use super::validate::{InvalidStixObject, TIMES, count_values, text, time, validate};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX};
 use crate::format::Warning;

@@ -6,7 +6,7 @@ use boreal_parser::expression::{
 };
 
 use super::error::{ensure, refusal};
-use super::{modules, regex, words};
+use super::{lexical, modules, regex};
 use crate::files::part::RuleError;
 use crate::labelling::printable;
 
@@ -326,7 +326,7 @@ impl TypeChecker<'_> {
 
         let outer_locals = self.locals.len();
         for (name, variable_type) in variables.iter().zip(types) {
-            let is_free = !words::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
+            let is_free = !lexical::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
             ensure(is_free, at, "the loop's variable is a keyword, or is in use")?;
             self.locals.push((name.clone(), variable_type));
         }
@@ -427,7 +427,7 @@ impl TypeChecker<'_> {
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
         let local = self.locals.iter().find(|(known, _)| *known == identifier.name).map(|(_, found)| found.clone());
-        let found = if words::is_keyword(name) { None } else { local.or_else(|| (self.resolve)(at, name)) };
+        let found = if lexical::is_keyword(name) { None } else { local.or_else(|| (self.resolve)(at, name)) };
         let mut found = found.ok_or_else(|| refusal(at, format!("`{}` is not defined here", printable(name))))?;
 
         for operation in &identifier.operations {

@@ -17,7 +17,7 @@ use super::markings::ElementLabels;
 use super::tree::{pick, plain};
 use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::misp::Distribution;
-use crate::moment::local_time;
+use crate::timestamps::local_time;
 
 pub(super) use incoming::raise_distribution;
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};

@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::Organisation;
 use super::draft::STANDING;
-use super::newcomers::NewElementWriter;
+use super::new_elements::NewElementWriter;
 use super::number::new_uuid;
-use super::tokens::RawJsonWriter;
+use super::raw_writer::RawJsonWriter;
 use super::values::{event_of, time_of, uuid_of};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};

@@ -8,7 +8,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::json;
 
 use super::Fields;
-use super::tokens::RawJsonWriter;
+use super::raw_writer::RawJsonWriter;
 use super::values::event_of;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::markings::EventLabels;
 use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_lists, number_of};
-use crate::moment::date_of;
+use crate::timestamps::date_of;
 
 /// The event field that holds its publication status.
 pub(super) const STANDING: &str = "Contribution";

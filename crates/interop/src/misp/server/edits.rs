@@ -3,8 +3,8 @@
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::fields::uuid_of as uuid_of_fields;
-use super::newcomers::NewElementWriter;
-use super::tokens::RawJsonWriter;
+use super::new_elements::NewElementWriter;
+use super::raw_writer::RawJsonWriter;
 use super::tree::Element;
 use super::values::uuid_of;
 use super::{ElementKind, EventName, ServedEvent, tag_names};

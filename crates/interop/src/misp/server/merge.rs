@@ -6,8 +6,8 @@
 //! client's field therefore counts as a change only if it differs from what was served. Everything that a server sends counts.
 
 mod change;
+mod hidden;
 mod members;
-mod unseen;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value as Json;
@@ -17,9 +17,9 @@ use change::{SenderView, changed_tags, is_change};
 use members::{IncomingMembers, ServedMembers};
 
 use super::ServedEvent;
-use super::newcomers::{NewElementWriter, holds_elements};
+use super::new_elements::{NewElementWriter, holds_elements};
 use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse};
-use super::tokens::RawJsonWriter;
+use super::raw_writer::RawJsonWriter;
 use super::values::time_of;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse, parse_large};

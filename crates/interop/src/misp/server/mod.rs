@@ -24,19 +24,20 @@ mod galaxies;
 mod history;
 mod index;
 mod index_parts;
-mod last_word;
-mod limits;
+mod local_data;
 mod local_tags;
 mod markings;
 mod merge;
-mod newcomers;
+mod nested_distribution;
+mod new_elements;
 mod number;
 mod outline;
-mod own_notes;
 mod packed;
+mod placeholders;
 mod portable;
 mod portions;
 mod pushed;
+mod raw_writer;
 mod restricted_parts;
 mod revision;
 mod served_event;
@@ -46,7 +47,6 @@ mod suricata;
 mod table;
 mod taxonomy;
 mod terms;
-mod tokens;
 mod tree;
 mod values;
 
@@ -58,12 +58,12 @@ use serde_json::{Value, json};
 
 use crate::format::RebuildError;
 use crate::misp::portions::CONTENT;
-use crate::moment;
+use crate::timestamps;
 use element::{ElementContext, set_defaults};
 use fields::{TITLE_MISSING, members_mut, retain, text};
 use markings::EventLabels;
 
-pub use crate::moment::in_seconds;
+pub use crate::timestamps::in_seconds;
 pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event};
 pub use annotations::{Annotation, AnnotationError, AnnotationTarget, Annotator, NewAnnotation, new_annotation_event};
 pub use clusters::{ClusterError, CustomCluster, PushedClusters};
@@ -86,10 +86,10 @@ pub use galaxies::Galaxies;
 pub use history::EventHistory;
 pub use index::{IndexEntry, PackedEntry};
 pub use index_parts::IndexPart;
+pub use local_data::{is_local, is_unexported};
 pub use merge::{MergeContext, MergeError, MergedEvent, UpdateSender, merge, merge_packed};
 pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
 pub use outline::EventOutline;
-pub use own_notes::{is_local, is_unexported};
 pub use packed::{PackedEvent, PackedServedEvent};
 pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
 pub use portions::EventPortions;
@@ -249,7 +249,7 @@ impl ServedEvent {
         // These apply only if the field is absent or withheld.
         let defaults: [(&str, Value); 8] = [
             ("info", TITLE_MISSING.into()),
-            ("date", moment::date_of(moment::in_seconds(version.0)).into()),
+            ("date", timestamps::date_of(timestamps::in_seconds(version.0)).into()),
             ("threat_level_id", "4".into()),
             ("analysis", "0".into()),
             ("extends_uuid", "".into()),
@@ -291,7 +291,7 @@ impl ServedEvent {
             }
         }
 
-        limits::limit(&mut self.fields, markings);
+        nested_distribution::limit(&mut self.fields, markings);
     }
 }
 

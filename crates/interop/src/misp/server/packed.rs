@@ -9,8 +9,8 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::view::VerifiedView;
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
+use super::raw_writer::RawJsonWriter;
 use super::revision::Revision;
-use super::tokens::RawJsonWriter;
 use super::values::event_of;
 use super::{ElementKind, Fields, ServedEvent};
 use crate::format::{Format, ParseError, RebuildError};

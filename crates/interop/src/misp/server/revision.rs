@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::tokens::RawJsonWriter;
+use super::raw_writer::RawJsonWriter;
 use super::values::{event_of, time_of, uuid_of};
 use super::{ElementKind, Fields};
 use crate::format::ParseError;

@@ -4,7 +4,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{PathStep, Unit};
 
 use super::edits::ElementList;
-use super::tokens::RawJsonWriter;
+use super::raw_writer::RawJsonWriter;
 use super::values::{event_of, uuid_of};
 use crate::format::ParseError;
 use crate::json::parse_large;

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::{CriteriaError, Fields, is_true, tag_names, text};
-use crate::moment::date_of;
 use crate::observable::plain_value;
 use crate::spreadsheet::quote;
+use crate::timestamps::date_of;
 
 /// The columns of a table.
 #[derive(Clone, Debug)]

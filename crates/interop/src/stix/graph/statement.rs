@@ -12,7 +12,7 @@ use super::{Graph, Node};
 use crate::format::{ParsedObject, Warning, new_object};
 use crate::labelling::StatedHandling;
 use crate::stix::document::{ObjectEditor, strings};
-use crate::stix::meanings::MarkingDefinitions;
+use crate::stix::marking_definitions::MarkingDefinitions;
 use crate::stix::object_analysis::stated_role;
 use crate::stix::object_markings::ObjectMarkings;
 use crate::stix::validate::split_id;

@@ -13,7 +13,7 @@ use super::{Annotation, creator};
 use crate::labelling::is_restriction;
 use crate::misp::Distribution;
 use crate::misp::types::default_category;
-use crate::moment::local_time;
+use crate::timestamps::local_time;
 
 const ANALYST_FIELDS: [&str; 10] = [
     "authors",

@@ -3,7 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use super::number::new_uuid;
-use super::tokens::RawJsonWriter;
+use super::raw_writer::RawJsonWriter;
 use crate::json::{Kind, Value};
 
 /// Lists whose members are found by their UUIDs.

@@ -12,7 +12,7 @@ use super::{Indicator, observables_of};
 use crate::fields::text;
 use crate::misp::default_category;
 use crate::misp::server::{SearchCriteria, is_true};
-use crate::moment::{in_seconds, timestamp};
+use crate::timestamps::{in_seconds, timestamp};
 
 /// The fields of an attribute or object that a list of values depends on.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::{EventMerger, GROUP};
 use crate::json::Value;
 use crate::misp::labels::{TAG_KEYS, is_true, tag_name};
-use crate::misp::server::newcomers::holds_elements;
+use crate::misp::server::new_elements::holds_elements;
 use crate::misp::server::values::uuid_of;
 
 const DISTRIBUTION: &str = "distribution";

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::number::derived_uuid;
 use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text};
-use crate::moment::date_of;
+use crate::timestamps::date_of;
 
 impl ServedEvent {
     /// An empty placeholder for an event that the reader may no longer see. It reveals no content, not even the creator.
@@ -81,7 +81,7 @@ impl ServedEvent {
 mod tests {
     use serde_json::json;
 
-    use super::super::tests::serve;
+    use crate::misp::server::tests::serve;
 
     #[test]
     fn only_where_nothing_lives_there_is_a_last_word() {

@@ -52,7 +52,7 @@ fn limit_one(element: &mut Fields, markings: &EventLabels) {
 mod tests {
     use serde_json::json;
 
-    use super::super::tests::serve;
+    use crate::misp::server::tests::serve;
 
     /// Serves an event with one report. Returns the distribution levels of the event and of the report.
     fn levels(tag: &str, distribution: serde_json::Value) -> (String, String) {

@@ -46,7 +46,7 @@ pub fn is_unexported(label: &Value) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::super::tests::serve;
+    use crate::misp::server::tests::serve;
 
     #[test]
     fn notes_of_the_house_stay_in_the_house() {
