@@ -3,8 +3,8 @@
 use cresset_protocol::object::marking::Tlp;
 use thiserror::Error;
 
-use crate::extract::ExtractionError;
-use crate::intake::IntakeError;
+use crate::extraction_error::ExtractionError;
+use crate::intake_error::IntakeError;
 
 /// Identifies a unit or a restriction hint by its content, in every version of its object that leaves it unchanged.
 pub type Fingerprint = [u8; 16];

@@ -14,11 +14,12 @@ mod pdf;
 mod text;
 mod xml;
 
+pub use crate::extraction_error::ExtractionError;
 pub(crate) use archive::{Archive, is_zip};
 pub use code_page::CodePage;
 pub(crate) use code_page::{CodePageGuess, LegacyText};
 pub(crate) use collector::INFLATED_BYTES_MAX;
-pub use collector::{ExtractedText, ExtractionError, TextFragment, TextLocation};
+pub use collector::{ExtractedText, TextFragment, TextLocation};
 use collector::{Result, TEXT_BYTES_MAX, TextCollector, find, spend};
 pub(crate) use grid::{CellSpan, TableTextWriter, tsv_cell};
 pub(crate) use pdf::is_pdf;

@@ -2,14 +2,13 @@
 //! [`normalise`](crate::Format::normalise), [`summarise`](crate::Format::summarise) and [`amend`](crate::Format::amend).
 
 mod encoding;
-mod error;
 mod sample;
 mod summary;
 
 use cresset_protocol::ids::GroupId;
 
+pub use crate::intake_error::{IntakeError, Position};
 pub use encoding::decode;
-pub use error::{IntakeError, Position};
 pub use sample::FileSample;
 pub(crate) use sample::is_markup;
 pub use summary::{Amendment, IntakeSummary, StatedLabel};
