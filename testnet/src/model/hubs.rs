@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -14,11 +15,14 @@ use super::clock::TestClock;
 use super::step::{Member, word};
 use crate::accounts::DUTY_OFFICER;
 use crate::control::ControlConnection;
+use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::officers::Officers;
 
+/// Only a hang reaches this.
+const COUNT_DEADLINE: Duration = Duration::from_secs(600);
 /// The files that a hub reads at once; it answers "busy" to more.
 const UPLOADS_MAX: usize = 4;
 
@@ -98,6 +102,14 @@ impl<'a> Hubs<'a> {
     pub(super) fn control_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
         let mut connection = self.runtime.block_on(ControlConnection::connect(self.hub(member).site))?;
         self.runtime.block_on(connection.post(target, body.to_string().into_bytes()))
+    }
+
+    /// Requests the situation report. Like `cresset report`, it waits while the hub is still counting.
+    pub(super) fn read_report(&self, member: Member, request: &Value) -> Result<Value> {
+        eventually("the report's count", COUNT_DEADLINE, || match self.control_post(member, "/v1/report", request) {
+            Err(error) if error.to_string().starts_with("busy:") => Err(error),
+            response => Ok(Some(response)),
+        })?
     }
 
     /// Sends a file with these options of `cresset publish`.

@@ -125,7 +125,7 @@ impl View {
                 let account =
                     if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { word(&self.account) };
                 let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
-                hubs.control_post(self.member, "/v1/report", request)?.to_string()
+                hubs.read_report(self.member, &request)?.to_string()
             }
             Output::MispEvents => post("events/restSearch", json!({ "returnFormat": "json" }))?,
             Output::MispGreenCsv => post(
