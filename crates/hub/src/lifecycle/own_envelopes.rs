@@ -23,11 +23,35 @@ use crate::sync::envelopes::fetch_envelope;
 
 /// Cursor with the range of leaves still to be checked.
 const RANGE: &str = "own-log/envelopes";
+/// Cursor prefix for the size that a log had when its unfinished recovery began.
+const RECOVERY_START: &str = "own-log/recovery-start/";
 const LOOK_PERIOD: Duration = Duration::from_secs(3);
 const ENTRIES_PER_READ: u64 = 256;
 
-pub(crate) fn want(lifecycle: &LifecycleService, from: TreeSize, to: TreeSize) -> Result<(), StoreError> {
-    note(&lifecycle.store, from.0..to.0)?;
+/// Stores where a recovery of the log begins, unless an unfinished attempt began earlier. Otherwise a retry or a
+/// restart would never look for the envelopes of the leaves that the first attempt fetched.
+pub(super) fn mark_recovery_start(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
+    if recovery_start(lifecycle)?.is_some_and(|start| start <= log_size.0) {
+        return Ok(());
+    }
+    lifecycle.store.cursors.set_cursor(&recovery_start_key(lifecycle), &log_size.0.to_be_bytes())
+}
+
+/// The first leaf of a recovery whose envelopes are not scheduled yet.
+pub(super) fn recovery_start(lifecycle: &LifecycleService) -> Result<Option<u64>, StoreError> {
+    lifecycle.store.cursors.number(&recovery_start_key(lifecycle))
+}
+
+fn recovery_start_key(lifecycle: &LifecycleService) -> String {
+    format!("{RECOVERY_START}{}", lifecycle.log.id)
+}
+
+/// Schedules the envelopes of all leaves from the start of the recovery up to `log_size`.
+pub(super) fn want(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
+    let start = recovery_start(lifecycle)?.unwrap_or(0);
+    note(&lifecycle.store, start..log_size.0)?;
+    lifecycle.store.cursors.remove_cursor(&recovery_start_key(lifecycle))?;
+
     lifecycle.log.state.envelopes.notify_one();
     Ok(())
 }
@@ -220,4 +244,25 @@ fn range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {
 
 fn set_range(store: &Store, first: u64, end: u64) -> Result<(), StoreError> {
     store.cursors.set_cursor(RANGE, &[first.to_be_bytes(), end.to_be_bytes()].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::pull;
+    use crate::startup::fixture::TestHub;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_second_attempt_schedules_the_leaves_that_the_first_one_fetched() {
+        let hub = TestHub::start(|_| ()).await;
+        let lifecycle = &hub.lifecycle;
+
+        mark_recovery_start(lifecycle, TreeSize(3)).unwrap();
+        assert!(pull::is_wanted(lifecycle).unwrap(), "a restart must finish the recovery");
+
+        mark_recovery_start(lifecycle, TreeSize(7)).unwrap();
+        want(lifecycle, TreeSize(9)).unwrap();
+        assert_eq!(range(&lifecycle.store).unwrap(), Some((3, 9)));
+        assert!(!pull::is_wanted(lifecycle).unwrap());
+    }
 }

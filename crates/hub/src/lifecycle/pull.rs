@@ -59,7 +59,8 @@ pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
 
 /// Whether the log must be pulled back before anything is signed.
 pub fn is_wanted(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
-    Ok(is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
+    let was_interrupted = own_envelopes::recovery_start(lifecycle)?.is_some();
+    Ok(was_interrupted || is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
 }
 
 /// Recovers the log whenever the start-up check finds that a peer has more of it.
@@ -150,6 +151,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
         store_head(lifecycle, newest)?;
     }
 
+    own_envelopes::mark_recovery_start(lifecycle, initial_size)?;
     fetch_missing_leaves(lifecycle, peers).await?;
     clear_lost_mark(&lifecycle.store)?;
 
@@ -160,7 +162,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
-    own_envelopes::want(lifecycle, initial_size, recovered_size)?;
+    own_envelopes::want(lifecycle, recovered_size)?;
     Ok(())
 }
 
