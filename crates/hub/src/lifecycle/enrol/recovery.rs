@@ -72,7 +72,8 @@ pub fn complete(
     for (period, pair) in encryption_keys {
         if existing.encryption_keys.iter().all(|(held, _)| held != period) {
             let hex = Zeroizing::new(HEXLOWER.encode(&*pair.to_secret_bytes()));
-            lines.push_str(&format!("{ENCRYPTION_KEY}{period}: {}\n", *hex));
+            // `format!` would leave a copy of the key in freed memory.
+            lines.extend([ENCRYPTION_KEY, &period.to_string(), ": ", &hex, "\n"]);
         }
     }
 
